@@ -10,6 +10,7 @@ set -eu
 
 builders="csv-builder fixed-width-builder json-lines-builder xml-builder xlsx-builder template-builder file-builder"
 destinations="sftp-destination"
+readers="pain002-answers x12-answers csv-answers"
 test_builders="misbehaving-builder earlier-builder"
 test_destinations="misbehaving-destination earlier-destination"
 target=wasm32-unknown-unknown
@@ -39,9 +40,9 @@ has_debian_compiler() {
         [ -d "$(/usr/bin/rustc --print sysroot)/lib/rustlib/src/rust/library/std" ]
 }
 
-# Builds with the cargo of the arguments. Builders and destinations apart: one call of cargo unites the features of the SDK.
+# Builds with the cargo of the arguments. Each kind of plugin apart: one call of cargo unites the features of the SDK.
 build_all() {
-    for kind in "$builders" "$destinations" "$test_builders" "$test_destinations"; do
+    for kind in "$builders" "$destinations" "$readers" "$test_builders" "$test_destinations"; do
         [ -n "$kind" ] || continue
         packages=""
         for plugin in $kind; do packages="$packages -p $plugin"; done
@@ -64,7 +65,7 @@ else
     exit 1
 fi
 
-for plugin in $builders $destinations $test_builders $test_destinations; do
+for plugin in $builders $destinations $readers $test_builders $test_destinations; do
     # Cargo names the file like the library, with underscores.
     from="$build/$target/guest/$(echo "$plugin" | tr - _).wasm"
     to="$out/$plugin.wasm"

@@ -11,7 +11,7 @@ use crate::requests::fields::MOST_WORDS;
 use crate::route::Route;
 
 /// The fields in which a person states something besides the reason, by operation. None of them holds a tenant's data.
-const STATEMENTS: [(&str, &[&str]); 15] = [
+const STATEMENTS: [(&str, &[&str]); 16] = [
     ("job.approve", &["checksum"]),
     ("job.download", &["file", "clear_text"]),
     ("job.preview", &["file"]),
@@ -21,7 +21,8 @@ const STATEMENTS: [(&str, &[&str]); 15] = [
     ("destination.state_serial", &["last", "date", "started_again", "jobs"]),
     ("destination.give_standing_order", &["times"]),
     ("row.skip", &["query"]),
-    ("row.release", &["query"]),
+    ("row.release", &["query", "job", "refused"]),
+    ("answer.tie", &["job", "part"]),
     ("schedule.resume", &["schedule", "last", "exactly"]),
     ("schedule.send_period", &["schedule", "start"]),
     ("schedule.skip_period", &["schedule", "start"]),

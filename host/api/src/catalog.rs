@@ -4,8 +4,9 @@ use waybill_operations::OperationError;
 
 use crate::operation::{Endpoint, Result};
 use crate::requests::{
-    access, audit, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads, kept_files,
-    notifications, outbox, overview, owed, partners, periods, replacements, resends, rows, schedules, serial,
+    access, answers, audit, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads,
+    kept_files, notifications, outbox, overview, owed, partners, periods, replacements, resends, rows, schedules,
+    serial,
 };
 
 /// All operations, in the order in which the API's documentation lists them.
@@ -49,6 +50,14 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<rows::SkipRows>(),
     Endpoint::of::<rows::ReleaseRows>(),
     Endpoint::of::<rows::ConfirmRows>(),
+    Endpoint::of::<answers::ListAnswersOfJob>(),
+    Endpoint::of::<answers::ListRefusedRows>(),
+    Endpoint::of::<answers::ListAnswers>(),
+    Endpoint::of::<answers::ShowAnswer>(),
+    Endpoint::of::<answers::DownloadAnswer>(),
+    Endpoint::of::<answers::TieAnswer>(),
+    Endpoint::of::<answers::DismissAnswer>(),
+    Endpoint::of::<answers::FetchAnswers>(),
     Endpoint::of::<schedules::ListSchedules>(),
     Endpoint::of::<schedules::ResumeSchedule>(),
     Endpoint::of::<periods::RunNow>(),

@@ -20,6 +20,7 @@ use waybill_rules::job::verdict::differences;
 
 use super::context::AttemptContext;
 use super::old_acknowledgment::name_parts;
+use super::quoted_words::QuoteLookup;
 
 /// The most acknowledgments that are listed in one folder. If there are more, none of them counts.
 const MOST_LISTED: u32 = 1000;
@@ -31,7 +32,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(120);
 const MOST_KEPT: usize = 20;
 
 /// What is needed to decide which acknowledgments are about an attempt.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub struct AcknowledgmentQuery<'a> {
     /// The contract at the time of the claim.
     pub then: &'a Contract,
@@ -41,6 +42,7 @@ pub struct AcknowledgmentQuery<'a> {
     pub there_before: Option<&'a [String]>,
     /// The auxiliary files that the attempt itself wrote.
     pub ours: &'a [AuxiliaryPut],
+    pub lookup: &'a dyn QuoteLookup,
 }
 
 /// What the partner's acknowledgments say about an attempt.
@@ -50,7 +52,7 @@ pub struct AcknowledgmentFindings {
     pub said: Vec<Acknowledged>,
     /// Why some files could not be listed or read.
     pub unread: Option<String>,
-    /// Acceptances that fit only one of the two contracts, or are not shown to be new. They do not complete the
+    /// Acceptances that fit only one of the two contracts, or several deliveries, or are not shown to be new. They do not complete the
     /// delivery, but they keep a replacement from being sent.
     pub doubtful: Vec<Acknowledged>,
     /// A sentence for each new file that is too large or matches no expression of the contract.
@@ -184,7 +186,7 @@ async fn read_all(
     query: AcknowledgmentQuery<'_>,
     findings: &mut AcknowledgmentFindings,
 ) -> Result<(), String> {
-    let expressions = Acknowledgments::new(query.then, query.now).map_err(|error| error.to_string())?;
+    let mut expressions = Acknowledgments::new(query.then, query.now).map_err(|error| error.to_string())?;
     let parts = name_parts(names);
     let reader = Reader::new(session.clone(), Arc::clone(names), CancellationToken::new());
     // If the contract has moved the acknowledgments to another folder, the partner may have removed the old one.
@@ -215,13 +217,25 @@ async fn read_all(
         };
         let written_by_us = names.is_ours(&name) || query.ours.iter().any(|put| put.name == name);
         let file = File { name: &name, bytes: &bytes, before, written_by_us };
+        // Cutting at white space keeps a delivery key whole.
+        let end = bytes.iter().take(MAX_BYTES).rposition(u8::is_ascii_whitespace).unwrap_or_default();
+        let beginning = File { bytes: bytes.split_at(end).0, ..file };
+        // The words are looked up after the file was read, so that every delivery that it can be about is on record.
+        let quotes = expressions.quotes(if bytes.len() > MAX_BYTES { beginning } else { file }, parts);
+        if !quotes.is_empty() {
+            match query.lookup.fits(&quotes).await {
+                Ok(fits) => expressions.set_fits(fits),
+                Err(error) => {
+                    findings.unread = Some(format!("what {name:?} quotes cannot be looked up: {}", error.why));
+                    continue;
+                }
+            }
+        }
         match expressions.read(file, parts) {
             Ok(said) => findings.said.push(said),
             Err(Disregarded::TooLong) => {
                 // A refusal at the start of the file counts. An acceptance does not, since the rest could withdraw it.
-                // Cutting at white space keeps a delivery key whole.
-                let end = bytes.iter().take(MAX_BYTES).rposition(u8::is_ascii_whitespace).unwrap_or_default();
-                match expressions.read(File { bytes: bytes.split_at(end).0, ..file }, parts) {
+                match expressions.read(beginning, parts) {
                     Ok(said) if speaks_against(&said) => findings.said.push(said),
                     read => {
                         findings.doubtful.extend(read);
@@ -234,14 +248,18 @@ async fn read_all(
             Err(Disregarded::SaysNothing) if expressions.perhaps_accepted(file, parts).is_none() => {
                 findings.not_understood.push(format!("{name:?} is there, but matches no expression of the contract"));
             }
-            Err(_) => match expressions.perhaps_accepted(file, parts) {
-                Some(accepted) => {
+            Err(_) => match (expressions.perhaps_accepted(file, parts), Untied::of(&expressions, file, parts)) {
+                (Some(accepted), Some(untied)) if untied.is_shared() => {
+                    findings.doubtful.push(accepted);
+                    findings.uncounted.untied.push(untied);
+                }
+                (Some(accepted), _) => {
                     findings.doubtful.push(accepted);
                     findings.not_understood.push(format!(
                         "{name:?} is there and accepts, but does not count: it may be older than this delivery, or the contract has changed since"
                     ));
                 }
-                None => findings.uncounted.untied.extend(Untied::of(&expressions, file, parts)),
+                (None, untied) => findings.uncounted.untied.extend(untied),
             },
         }
     }
@@ -266,7 +284,7 @@ fn state_at_baseline(query: AcknowledgmentQuery<'_>, name: &str, parts: Parts<'_
 }
 
 fn speaks_against(said: &Acknowledged) -> bool {
-    said.says != "accepted"
+    !said.proves_arrival()
 }
 
 const fn names_attempt_or_checksum(said: &Acknowledged) -> bool {

@@ -1,9 +1,7 @@
 //! The baseline is the observation of the final name after cutoff 2. It is recorded before anything is sent.
 
-use std::sync::Arc;
-
 use tokio_util::sync::CancellationToken;
-use waybill_remote::{Names, Reader, Session};
+use waybill_remote::{Names, Session};
 use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::on_record::KeyHistory;
@@ -12,6 +10,7 @@ use waybill_rules::job::verdict::{Conclusion, NotDeliveredProof, SendDecision, d
 use super::authorize::PreparedDelivery;
 use super::context::AttemptContext;
 use super::early_end::never_sent;
+use super::later_look::plugin_reader;
 use super::record::{AttemptEnd, AttemptRecord, DeliveryResult};
 use super::{acknowledgments, name_check, old_acknowledgment};
 
@@ -38,7 +37,7 @@ pub(super) async fn take(
     let seen = name_check::check(context, record, session, &prepared.expected.name, &history).await;
     let acknowledgments = acknowledgments::list_existing(context, session, &prepared.names).await;
     let never_stopped = CancellationToken::new();
-    let reader = Reader::new(session.clone(), Arc::clone(&prepared.names), never_stopped.clone())
+    let reader = plugin_reader(session, &prepared.names, &context.bundle.manifest.contract)
         .with_observation(&seen.observation.found);
     let (name, handed) = (&prepared.expected.name, &prepared.handed);
     let reported =
@@ -71,7 +70,7 @@ pub(super) async fn take(
     match seen.decision {
         SendDecision::Go | SendDecision::GoOver => {
             if let Some(name) = existing_auxiliary_file(session, &prepared.names).await {
-                return Err(never_sent(record, auxiliary_name_taken(name)).await);
+                return Err(never_sent(record, auxiliary_name_taken(context, name)).await);
             }
             Ok(Baseline {
                 overwrite: seen.decision == SendDecision::GoOver,
@@ -106,8 +105,11 @@ async fn existing_auxiliary_file<'a>(session: &Session, names: &'a Names) -> Opt
     None
 }
 
-fn auxiliary_name_taken(name: &str) -> String {
-    format!(
-        "{name:?} is already there, where this delivery writes its own after the data; have it removed, then replace this job"
-    )
+fn auxiliary_name_taken(context: &AttemptContext, name: &str) -> String {
+    let advice = if context.bundle.manifest.contract.auxiliary.iter().any(|file| file.removed_within().is_some()) {
+        "a removed trigger counts as a receipt, so first record the job that wrote it as not delivered, then have it removed and replace this job"
+    } else {
+        "have it removed, then replace this job"
+    };
+    format!("{name:?} is already there, where this delivery writes its own after the data; {advice}")
 }

@@ -82,6 +82,7 @@ async fn admit_and_keep(
     let overwrites = context.bundle.manifest.contract.overwrites_last.is_some()
         || context.job.replacement.as_ref().is_some_and(|one| one.overwrite_agreed);
     record.admit(size, overwrites).await?;
+    unless_stopped(context, record.note_references(&built)).await?;
     if may_keep || built.files.iter().any(|one| one.member.is_some()) {
         // A name that cannot be used fails the job now, before a person approves it or the first file of a set leaves.
         for one in &mut built.files {

@@ -109,7 +109,7 @@ pub(super) async fn conclude(
     for why in receipt.unread.iter().chain(&receipt.not_understood) {
         tracing::warn!(job = %context.job.id, attempt = %context.job.attempt, why, "the partner's answers could not be read");
     }
-    for said in receipt.acknowledgments.iter().filter(|said| said.says != "accepted") {
+    for said in receipt.acknowledgments.iter().filter(|said| !said.proves_arrival()) {
         tracing::warn!(job = %context.job.id, attempt = %context.job.attempt, answer = said.name, says = said.says, "the partner did not accept the file; `waybill job explain` says what to do");
     }
     for difference in &receipt.differences {

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use waybill_remote::{
     self as remote, Fence, Journal, Names, PublishPermit, Reader, Session, WriteOutcome, WriterParts, WriterTimes,
 };
@@ -23,6 +22,8 @@ use super::context::AttemptContext;
 use super::early_end::never_sent;
 use super::final_observation::{self, ReadBack};
 use super::journal::AttemptJournal;
+use super::later_look::plugin_reader;
+use super::quoted_words::RecordLookup;
 use super::record::{AttemptEnd, AttemptRecord};
 use super::{baseline, earlier_attempts};
 
@@ -80,7 +81,7 @@ pub(super) async fn deliver(
         overwrite_agreed: baseline.overwrite,
         baseline_showed_file: matches!(baseline.look.found, Found::Present(_)),
     };
-    let reader = Reader::new(session.clone(), Arc::clone(&names), CancellationToken::new());
+    let reader = plugin_reader(session, &names, contract);
     let journal = Arc::new(AttemptJournal::new(Arc::clone(record), contract));
     // With a temporary file the fence comes after the upload, and enforces `not_after` itself.
     let not_after = if form.has_temporary() { None } else { record.not_after().await };
@@ -123,16 +124,9 @@ pub(super) async fn deliver(
     }
     let since_reply = replied_at.elapsed();
     let read_back = read_back(context, &sending, &baseline.evidence, &reader);
-    let observation = final_observation::observe(
-        context,
-        session,
-        &names,
-        baseline.acknowledgments.as_deref(),
-        baseline.old_answer.as_ref(),
-        &sending,
-        read_back,
-    )
-    .await;
+    let lookup = RecordLookup { record: record.as_ref(), job: context.job.id };
+    let observation =
+        final_observation::observe(context, session, &names, &baseline, &lookup, &sending, read_back).await;
     let elapsed = ElapsedTimes { since_began: began.elapsed(), since_reply };
     conclude(context, record.as_ref(), &writer, &baseline, prepared, sending, receipt, observation, elapsed).await
 }

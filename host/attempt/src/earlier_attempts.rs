@@ -19,6 +19,7 @@ use super::context::AttemptContext;
 use super::later_look::{
     OtherAttempts, expected_of_others, facts_after_look, observe_attempt, recorded_names, remove_unless_published,
 };
+use super::quoted_words::RecordLookup;
 use super::record::{AttemptRecord, EarlierAttempt, FinalNameLocation, RecordError};
 
 /// How long to wait for a reconciliation lease that a reconciler holds.
@@ -65,7 +66,11 @@ async fn close_one(
     // Only an overwrite needs the checksum. Otherwise any file under the final name forbids the removal.
     let overwrites = earlier.publish_intended.is_some_and(waybill_rules::job::evidence::PublishForm::overwrites);
     let read_back = if overwrites { manifest.limits.read_back_bytes() } else { 0 };
-    observe_attempt(session, &names, earlier, &recorded, read_back, &mut observation).await;
+    let lookup = RecordLookup { record, job: earlier.job.id };
+    observe_attempt(session, &names, earlier, &recorded, &lookup, read_back, &mut observation).await;
+    if let Some(answer) = record.answer_to(earlier).await? {
+        observation.count_answer(answer);
+    }
     let others = OtherAttempts { expected: &expected_of_others(history, expected), past_the_fence: history.past_fence };
     let Some(facts) = facts_after_look(earlier, &recorded, &observation, others, began.elapsed()) else {
         return Ok(false);

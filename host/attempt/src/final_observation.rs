@@ -10,9 +10,11 @@ use waybill_rules::job::evidence::Receipt;
 use waybill_rules::job::facts::Listing;
 
 use super::acknowledgments::{self, AcknowledgmentFindings, AcknowledgmentQuery, UncountedAcknowledgments};
+use super::baseline::Baseline;
 use super::connect::reconnect;
 use super::context::AttemptContext;
 use super::old_acknowledgment;
+use super::quoted_words::QuoteLookup;
 
 pub(super) struct FinalObservation {
     /// The observations were made in the session that sent the file.
@@ -36,11 +38,12 @@ pub(super) async fn observe(
     context: &AttemptContext,
     session: &Session,
     names: &Arc<Names>,
-    there_before: Option<&[String]>,
-    old_file: Option<&Listing>,
+    baseline: &Baseline,
+    lookup: &dyn QuoteLookup,
     sending: &WriteOutcome,
     read_back: ReadBack,
 ) -> FinalObservation {
+    let (there_before, old_file) = (baseline.acknowledgments.as_deref(), baseline.old_answer.as_ref());
     let fresh = if session.is_usable() { None } else { Some(reconnect(context).await) };
     let same_session = fresh.is_none();
     let session = match &fresh {
@@ -65,8 +68,13 @@ pub(super) async fn observe(
     };
     let contract = &context.bundle.manifest.contract;
     let there = old_acknowledgment::still_old(session, there_before, old_file).await;
-    let query =
-        AcknowledgmentQuery { then: contract, now: contract, there_before: there.as_deref(), ours: &sending.put };
+    let query = AcknowledgmentQuery {
+        then: contract,
+        now: contract,
+        there_before: there.as_deref(),
+        ours: &sending.put,
+        lookup,
+    };
     let findings = acknowledgments::read(session, names, query).await;
     if let Some(Ok(fresh)) = fresh {
         fresh.close().await;

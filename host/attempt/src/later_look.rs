@@ -6,16 +6,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio_util::sync::CancellationToken;
 use waybill_plugin::{CallError, PluginReport};
-use waybill_remote::{Names, RemoteError, Session};
+use waybill_remote::{Names, Reader, RemoteError, Session};
+use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
 use waybill_rules::job::facts::{FileFacts, Found};
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, Recorded};
+use waybill_rules::job::trigger_receipt;
 use waybill_rules::job::verdict::compare::{self, OnRecord};
 use waybill_rules::job::verdict::{Publish, VerdictFacts, differences};
 
 use super::acknowledgments::{self, AcknowledgmentFindings, AcknowledgmentQuery, UncountedAcknowledgments};
 use super::old_acknowledgment;
+use super::quoted_words::QuoteLookup;
 
 /// What the verdict needs to know about the other attempts of a delivery key.
 #[derive(Debug, Clone, Copy)]
@@ -42,12 +46,21 @@ pub fn recorded_names(attempt: &AttemptOnRecord, recorded: &Recorded, expected: 
     Names::on_record(&recorded.contract, agreed, recorded.temporary.clone(), &expected.name, key, &id)
 }
 
+/// Returns the read handle for a plugin. It cannot read a trigger whose removal is a receipt, because some servers remove
+/// a file once it is read.
+pub fn plugin_reader(session: &Session, names: &Arc<Names>, contract: &Contract) -> Reader {
+    let receipts = contract.auxiliary.iter().filter(|file| file.removed_within().is_some());
+    let receipts = receipts.filter_map(|file| file.name.mint(old_acknowledgment::name_parts(names)).ok());
+    Reader::new(session.clone(), Arc::clone(names), CancellationToken::new()).never_reading(receipts.collect())
+}
+
 /// Reads the partner's acknowledgments of a recorded attempt.
 pub async fn acknowledgments_of(
     session: &Session,
     names: &Arc<Names>,
     attempt: &AttemptOnRecord,
     recorded: &Recorded,
+    lookup: &dyn QuoteLookup,
 ) -> AcknowledgmentFindings {
     let looks = attempt.evidence.iter().filter_map(Evidence::look);
     let ours: Vec<_> = looks.clone().flat_map(|look| look.auxiliary.clone()).collect();
@@ -57,18 +70,19 @@ pub async fn acknowledgments_of(
     acknowledgments::read(
         session,
         names,
-        AcknowledgmentQuery { then, now, there_before: there.as_deref(), ours: &ours },
+        AcknowledgmentQuery { then, now, there_before: there.as_deref(), ours: &ours, lookup },
     )
     .await
 }
 
-/// Observes the final name, the temporary name, unconfirmed triggers and the acknowledgments. Each result is written to
+/// Observes the final name, the temporary name, the triggers that matter and the acknowledgments. Each result is written to
 /// `observation` at once, so a caller that times out keeps the earlier ones.
 pub async fn observe_attempt(
     session: &Session,
     names: &Arc<Names>,
     attempt: &AttemptOnRecord,
     recorded: &Recorded,
+    lookup: &dyn QuoteLookup,
     read_back_up_to: u64,
     observation: &mut Receipt,
 ) -> UncountedAcknowledgments {
@@ -83,7 +97,14 @@ pub async fn observe_attempt(
             observation.triggers.push(session.observe(&file.name, 0).await);
         }
     }
-    acknowledgments_of(session, names, attempt, recorded).await.add_to(observation)
+    for name in trigger_receipt::awaited_triggers(attempt, recorded) {
+        observation.triggers.push(session.observe(&name, 0).await);
+    }
+    let uncounted = acknowledgments_of(session, names, attempt, recorded, lookup).await.add_to(observation);
+    if let Some(receipt) = trigger_receipt::receipt(attempt, recorded, observation) {
+        observation.count_answer(receipt);
+    }
+    uncounted
 }
 
 /// Adds the plugin's report to the host's observation, with every difference between the two.

@@ -43,6 +43,7 @@ mod context;
 mod early_end;
 mod journal;
 mod old_acknowledgment;
+mod quoted_words;
 mod record;
 mod reused_name;
 mod stop;
@@ -56,9 +57,10 @@ pub use acknowledgments::UncountedAcknowledgments;
 pub use context::{AttemptContext, SharedResources};
 pub use deliver::LONGEST_SETTLE;
 pub use later_look::{
-    OtherAttempts, add_plugin_report, facts_after_look, observe_attempt, recorded_names, remove_temporary,
-    remove_unless_published,
+    OtherAttempts, add_plugin_report, facts_after_look, observe_attempt, plugin_reader, recorded_names,
+    remove_temporary, remove_unless_published,
 };
+pub use quoted_words::{NoLookup, QuoteLookup, RecordLookup};
 pub use record::{
     AttemptEnd, AttemptRecord, Authorization, DeliveryResult, EarlierAttempt, FilePlan, FinalNameLocation, KnownServer,
     LastWrite, RecordError, ReleaseReason, SetMember,

@@ -4,15 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use waybill_remote::Session;
+use waybill_rules::job::evidence::{Acknowledged, Evidence, Receipt};
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, Recorded};
 use waybill_rules::job::read_back;
 use waybill_rules::job::remedy::Remedy;
+use waybill_rules::job::status::Status;
+use waybill_rules::job::trigger_receipt;
 use waybill_rules::job::verdict::compare::OnRecord;
 use waybill_rules::job::verdict::{Acceptance, Intent, Publish, SendDecision, before_sending, compare};
 
 use super::context::AttemptContext;
 use super::later_look::{acknowledgments_of, expected_of_others, recorded_names};
+use super::quoted_words::RecordLookup;
 use super::record::{AttemptRecord, FinalNameLocation, RecordError, ReleaseReason};
 
 /// An observation of the final name, and the decision that follows from it.
@@ -100,7 +104,7 @@ async fn earlier_files(
     if context.job.replacement.is_some() {
         for earlier in record.earlier_arrivals(false).await.map_err(|error| error.to_string())? {
             let Some(expected) = &earlier.expected else { continue };
-            files.push((expected.clone(), acceptance_of(context, session, history, &earlier, expected).await?));
+            files.push((expected.clone(), acceptance_of(context, record, session, history, &earlier, expected).await?));
         }
     }
     Ok(files)
@@ -110,6 +114,7 @@ async fn earlier_files(
 /// may have accepted that file, so nothing may be sent.
 async fn acceptance_of(
     context: &AttemptContext,
+    record: &dyn AttemptRecord,
     session: &Session,
     history: &KeyHistory,
     earlier: &AttemptOnRecord,
@@ -118,10 +123,18 @@ async fn acceptance_of(
     let contract = &context.bundle.manifest.contract;
     let recorded = Recorded::of(earlier, contract, &context.destination.digests.contract);
     let names = Arc::new(recorded_names(earlier, &recorded, expected));
-    let findings = acknowledgments_of(session, &names, earlier, &recorded).await;
+    let answer = record.answer_to(earlier).await.map_err(|error| error.why)?;
+    // The partner has acted on rows of that file, whatever another of its files says. They must not arrive twice.
+    if answer.as_ref().is_some_and(|answer| answer.proves_arrival() && !answer.is_only_a_receipt()) {
+        return Ok(Acceptance::Tied);
+    }
+    let lookup = RecordLookup { record, job: earlier.job.id };
+    let mut findings = acknowledgments_of(session, &names, earlier, &recorded, &lookup).await;
     if let Some(why) = findings.unread {
         return Err(why);
     }
+    findings.said.extend(answer.filter(|answer| !is_overruled(earlier, answer)));
+    findings.said.extend(removed_trigger(session, earlier, &recorded).await?);
     let on_record = OnRecord {
         expected,
         key: &names.key,
@@ -138,11 +151,36 @@ async fn acceptance_of(
     let doubtful = findings.doubtful.iter().find(|one| compare::acceptance(&on_record, &[one]).is_of_the_delivery());
     match (compare::acceptance(&on_record, &findings.said.iter().collect::<Vec<_>>()), doubtful) {
         (acceptance, Some(answer)) if !acceptance.is_of_the_delivery() => Err(format!(
-            "{:?} may be its acceptance, but the contract was different when it was sent, or the file may have been there before",
+            "{:?} may be its acceptance, but the contract was different when it was sent, or the file may have been there before, or it fits several deliveries",
             answer.name
         )),
         (acceptance, _) => Ok(acceptance),
     }
+}
+
+/// True for a mere receipt that a person knew of when they recorded that the partner does not have the file.
+fn is_overruled(earlier: &AttemptOnRecord, answer: &Acknowledged) -> bool {
+    let mut weighed = earlier.evidence.iter().take(earlier.weighed).filter_map(Evidence::look);
+    earlier.status == Status::Failed
+        && answer.is_only_a_receipt()
+        && weighed.any(|look| look.acknowledgments.contains(answer))
+}
+
+/// Returns the receipt of an earlier attempt whose trigger the partner has removed. It fails if that cannot be seen.
+async fn removed_trigger(
+    session: &Session,
+    earlier: &AttemptOnRecord,
+    recorded: &Recorded,
+) -> Result<Option<Acknowledged>, String> {
+    let mut observation = Receipt::default();
+    for name in trigger_receipt::awaited_triggers(earlier, recorded) {
+        let look = session.observe(&name, 0).await;
+        if let Found::Unknown { why } | Found::NotVisible { why } = &look.found {
+            return Err(format!("its trigger {name:?} cannot be observed: {why}"));
+        }
+        observation.triggers.push(look);
+    }
+    Ok(trigger_receipt::receipt(earlier, recorded, &observation))
 }
 
 impl FinalNameCheck {

@@ -1,13 +1,15 @@
 //! The trait through which an attempt reads and writes its record, and the values that pass through it.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use futures::future::BoxFuture;
 use uuid::Uuid;
 use waybill_remote::{CheckResult, ConnectError, Fence, Journal, ServerFacts, ServerProof, ServerVisibility};
-use waybill_rules::job::evidence::{Answer, Evidence};
+use waybill_rules::job::evidence::{Acknowledged, Answer, Evidence};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, NameHolder};
+use waybill_rules::job::quotes::{Fits, Quote};
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::job::verdict::Conclusion;
@@ -43,6 +45,21 @@ pub trait AttemptRecord: Fence + Journal {
     /// Records that the build has taken all its rows.
     fn finish_rows(&self) -> BoxFuture<'_, Result<(), AttemptEnd>> {
         Box::pin(async { Ok(()) })
+    }
+
+    /// Records the reference that the builder has reported for each file, if it has reported one.
+    fn note_references<'a>(&'a self, _: &'a waybill_plugin::BuiltDelivery) -> BoxFuture<'a, Result<(), AttemptEnd>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Says which deliveries these words fit, as seen from a job that has passed cutoff 2.
+    fn fits<'a>(&'a self, _job: Uuid, _: &'a BTreeSet<Quote>) -> BoxFuture<'a, Result<Fits, RecordError>> {
+        Box::pin(async { Ok(Fits::new()) })
+    }
+
+    /// Returns what the answers that a reader has read add up to for an earlier attempt.
+    fn answer_to<'a>(&'a self, _: &'a AttemptOnRecord) -> BoxFuture<'a, Result<Option<Acknowledged>, RecordError>> {
+        Box::pin(async { Ok(None) })
     }
 
     /// Lists the files of the job's set, if its kept file is the first of them.

@@ -7,7 +7,7 @@
 pub struct Builtin {
     /// What `builtin` in `partner.toml` calls it.
     pub name: &'static str,
-    /// `builder` or `destination`.
+    /// `builder`, `destination` or `answers`. A name is unique only among the plugins of one part.
     pub part: &'static str,
     pub description: &'static str,
     pub module: &'static [u8],
@@ -26,7 +26,7 @@ macro_rules! builtin {
 
 const CSV: Builtin = builtin!("csv", "builder", "CSV, with any delimiter and encoding");
 
-pub static ALL: [Builtin; 9] = [
+pub static ALL: [Builtin; 12] = [
     CSV,
     builtin!("fixed-width", "builder", "fixed-width records, with header and trailer"),
     builtin!("json-lines", "builder", "one JSON object a line"),
@@ -36,8 +36,21 @@ pub static ALL: [Builtin; 9] = [
     builtin!("file", "builder", "only finished files, which come with their jobs"),
     Builtin { name: "openpgp", description: "CSV that must be encrypted with OpenPGP", ..CSV },
     builtin!("sftp", "destination", "a file and its done-file, to SFTP, a directory or a bucket"),
+    builtin!("pain002", "answers", "a bank's status report on payments, ISO 20022 pain.002"),
+    builtin!("x12", "answers", "the X12 acknowledgments TA1, 997 and 999"),
+    builtin!("csv", "answers", "CSV with a result in each line"),
 ];
 
+/// Finds a builder or a destination plugin.
 pub fn find(name: &str) -> Option<&'static Builtin> {
-    ALL.iter().find(|builtin| builtin.name == name)
+    ALL.iter().find(|builtin| builtin.part != "answers" && builtin.name == name)
+}
+
+/// Finds a reader of answers, which may have the name of a builder.
+pub fn find_reader(name: &str) -> Option<&'static Builtin> {
+    readers().find(|builtin| builtin.name == name)
+}
+
+pub fn readers() -> impl Iterator<Item = &'static Builtin> {
+    ALL.iter().filter(|builtin| builtin.part == "answers")
 }

@@ -66,6 +66,13 @@ pub struct DocumentTexts {
 }
 
 impl DocumentTexts {
+    /// A fault at the line of these keys within `[answers]`, or at the nearest that exists.
+    pub fn answers_fault(&self, keys: &[&str], what: String) -> BundleFault {
+        let manifest = Document::parse(manifest::FILE, &self.manifest, true);
+        let located = manifest.map(|manifest| manifest.fault(&[&["answers"], keys].concat(), what));
+        BundleFault::Document(located.unwrap_or_else(|fault| fault))
+    }
+
     /// A fault at the line where the member with this index gets the setting `name`, or else at the member itself.
     pub fn member_fault(&self, member: usize, name: &str, what: String) -> BundleFault {
         let located = Document::parse(manifest::FILE, &self.manifest, true).map(|manifest| {

@@ -7,8 +7,10 @@
 mod conditions;
 mod end;
 mod kept_files;
+mod references;
 mod rows;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -23,9 +25,10 @@ use waybill_plugin::{BuiltDelivery, Destination, JobInputs, RowFilter};
 use waybill_remote::{CheckResult, Journal, ServerFacts};
 use waybill_rules::export_size::Size;
 use waybill_rules::job::contract::Contract;
-use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
+use waybill_rules::job::evidence::{Acknowledged, Answer, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, NameHolder};
+use waybill_rules::job::quotes::{Fits, Quote};
 use waybill_rules::keeping::{KeepingRules, KeptFile};
 use waybill_rules::policy::{UntakenFile, growing_delay};
 use waybill_spool::Spool;
@@ -149,6 +152,19 @@ impl AttemptRecord for JobRecord {
 
     fn finish_rows(&self) -> BoxFuture<'_, Result<(), AttemptEnd>> {
         Box::pin(self.finish_batches())
+    }
+
+    fn note_references<'a>(&'a self, built: &'a BuiltDelivery) -> BoxFuture<'a, Result<(), AttemptEnd>> {
+        Box::pin(self.record_references(built))
+    }
+
+    fn fits<'a>(&'a self, job: Uuid, quotes: &'a BTreeSet<Quote>) -> BoxFuture<'a, Result<Fits, RecordError>> {
+        let read = move || store::quote_fits(&self.pool, job, quotes);
+        Box::pin(async move { self.with_retries(read).await.map_err(record_error) })
+    }
+
+    fn answer_to<'a>(&'a self, to: &'a AttemptOnRecord) -> BoxFuture<'a, Result<Option<Acknowledged>, RecordError>> {
+        Box::pin(async move { self.with_retries(|| store::answer_to(&self.pool, to)).await.map_err(record_error) })
     }
 
     fn begins_set(&self) -> Vec<SetMember> {

@@ -1,5 +1,5 @@
-//! Wraps a file in gzip or a ZIP archive, then in OpenPGP's signature and encryption. No plugin sees a private key or a
-//! password.
+//! Wraps a file in gzip or a ZIP archive, then in OpenPGP's signature and encryption, and takes the same layers off a
+//! partner's answer. No plugin sees a private key or a password.
 //!
 //! Any program that follows RFC 4880 can read the message: it is signed in one pass, inside a packet with a
 //! modification detection code. Wrapping streams the file and blocks the thread.
@@ -7,8 +7,10 @@
 mod archive;
 mod keys;
 mod message;
+mod opening;
 mod recipient;
 mod signer;
+mod unpacking;
 
 use std::io::{Read, Write};
 
@@ -16,8 +18,10 @@ use time::OffsetDateTime;
 
 pub use crate::archive::{Archive, ArchiveEntry, is_zip};
 pub use crate::keys::KeyError;
+pub use crate::opening::{DecryptionKeys, OpenError, Opened, Opener, SenderKeys, is_openpgp};
 pub use crate::recipient::{Recipient, check_readable, recipients};
 pub use crate::signer::Signer;
+pub use crate::unpacking::{gunzip, is_utf16, unzip, utf16_to_utf8};
 
 #[derive(Default)]
 pub struct Envelope {

@@ -82,7 +82,7 @@ impl Recipient {
     }
 }
 
-fn read(text: &str) -> Result<Vec<SignedPublicKey>, KeyError> {
+pub(crate) fn read(text: &str) -> Result<Vec<SignedPublicKey>, KeyError> {
     if text.contains("PRIVATE KEY") {
         return Err(KeyError::new("this is a private key; put the public key there, and tell its owner"));
     }

@@ -55,6 +55,12 @@ pub enum Action {
     Adopt(JobRef),
     /// Sends the kept bytes of a delivered file once more.
     Resend(JobRef),
+    /// Lets exactly those rows of a job's file leave again that the partner has refused.
+    ReleaseRefusedRows {
+        #[serde(flatten)]
+        job: JobRef,
+        destination: Uuid,
+    },
     /// Removes the start time of this version.
     StartNow {
         #[serde(flatten)]
@@ -156,6 +162,7 @@ impl Action {
             | Self::ReleaseTurn(_)
             | Self::Adopt(_)
             | Self::Resend(_)
+            | Self::ReleaseRefusedRows { .. }
             | Self::Replace { .. }
             | Self::EnableDestination { .. } => {
                 vec![Input::Reason, Input::Actor]

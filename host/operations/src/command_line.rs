@@ -45,6 +45,7 @@ fn known_part(action: &Action) -> String {
         Action::ReleaseTurn(job) => on("release", job),
         Action::Adopt(job) => on("adopt", job),
         Action::Resend(job) => on("resend", job),
+        Action::ReleaseRefusedRows { job, .. } => format!("row release --job {} --refused", job.id),
         Action::Cancel(job) => on("cancel", job),
         Action::StartNow { job, version } => format!("{} --version {version} --no-not-before", on("edit", job)),
         Action::Edit { job, version } => format!("{} --version {version}", on("edit", job)),
@@ -110,7 +111,7 @@ pub fn document(value: &impl serde::Serialize) -> serde_json::Result<Value> {
 fn respell_times(key: &str, value: &mut Value) {
     match value {
         Value::String(text)
-            if ["at", "until", "kept_until", "not_before", "not_after", "deadline"].contains(&key)
+            if ["at", "until", "kept_until", "awaited_until", "not_before", "not_after", "deadline"].contains(&key)
                 || key.ends_with("_at") =>
         {
             if let Ok(time) = waybill_store::Timestamp::try_from(text.clone()) {

@@ -15,6 +15,7 @@ use waybill_rules::rows::{KeyedQuery, RowRules, RowsWait};
 use waybill_rules::zone::Zone;
 use waybill_store::{self as store, Pool};
 
+use crate::answers::AnswerFolder;
 use crate::destinations::{self, DestinationSummary};
 use crate::error::OperationError;
 use crate::server_check::{self, CheckSummary};
@@ -59,6 +60,8 @@ pub struct DestinationProfile {
     pub keyed_queries: BTreeMap<String, KeyedQuery>,
     /// Why its jobs wait until a person confirms its record of rows.
     pub rows_wait: Option<RowsWait>,
+    /// Where the partner's answers are fetched. Null unless a reader reads them.
+    pub answers: Option<AnswerFolder>,
 }
 
 /// What `[destination.rules]` says about keeping and approving files.
@@ -125,6 +128,7 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
     Ok(DestinationProfile {
         rows_wait: if keyed_queries.is_empty() { None } else { store::rows::records::wait_of(pool, id).await? },
         keyed_queries,
+        answers: AnswerFolder::read(pool, id, &terms.rules).await?,
         summary: destinations::summarize(pool, state).await?,
         revision: terms.revision,
         contract: crate::partners::contract_in_words(&contract),

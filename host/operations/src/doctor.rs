@@ -160,8 +160,9 @@ impl Examination {
                 kind,
                 own.map(|one| {
                     let job = one.job.map(|job| format!(" (job {job})")).unwrap_or_default();
+                    let answer = one.answer.map(|answer| format!(" (answer {answer})")).unwrap_or_default();
                     let why = one.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-                    format!("{}: {}{job}{why}", one.destination_name, one.subject)
+                    format!("{}: {}{job}{answer}{why}", one.destination_name, one.subject)
                 }),
                 advice,
             )
@@ -174,6 +175,10 @@ impl Examination {
             (
                 "contradiction",
                 "Read `waybill job explain`, and ask the partner. Then correct the record, or use `waybill job dismiss` if it is right.",
+            ),
+            (
+                "rows_refused",
+                "The partner has accepted the other rows, so do not send these files again. `waybill job answers` lists the refused rows, and `waybill job explain` says how to send only those.",
             ),
             (
                 "missing_file",
@@ -191,6 +196,18 @@ impl Examination {
             (
                 "unclear_answer",
                 "Such a file may be a refusal. Read it, and correct the job's record or [contract.acknowledgment]. The finding ends when a check no longer finds the file, or a week after the last check.",
+            ),
+            (
+                "answer_needs_person",
+                "These files of partners cannot be read, or are tied to no job, and may be refusals. `waybill answer show` says why, and how to tie or dismiss one.",
+            ),
+            (
+                "answers_not_fetched",
+                "A refusal may go unseen until this is fixed. Then try again with `waybill answer fetch`.",
+            ),
+            (
+                "answer_overdue",
+                "The partner has not decided on these files within the agreed period. Ask them. The finding ends with their decision, or after a week.",
             ),
             ("order_blocked", "Later jobs wait for these. Settle or replace them, or `waybill job release` them."),
             ("serial_held", "After a restore, state the last number with `waybill destination serial --last`."),

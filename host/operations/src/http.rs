@@ -27,6 +27,9 @@ pub fn request(action: &Action) -> String {
         Action::ReleaseTurn(job) => on("POST", job, "/releases"),
         Action::Adopt(job) => on("POST", job, "/adoptions"),
         Action::Resend(job) => on("POST", job, "/resends"),
+        Action::ReleaseRefusedRows { job, destination } => {
+            format!("POST /v1/destinations/{destination}/row-releases?tenant={}", job.tenant)
+        }
         Action::Cancel(job) => on("POST", job, "/cancellations"),
         Action::StartNow { job, .. } | Action::Edit { job, .. } => on("PATCH", job, "/terms"),
         Action::Reconcile { job, .. } => on("POST", job, "/reconciliations"),

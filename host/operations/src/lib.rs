@@ -8,6 +8,7 @@
 //! can show a command where a page shows a button. [`command_line`] is the terminal's notation, [`http`] the API's.
 
 mod action;
+pub mod answers;
 pub mod audit;
 pub mod bundles;
 pub mod command_line;
@@ -28,6 +29,7 @@ pub mod partners;
 pub mod rows;
 pub mod schedules;
 pub mod server_check;
+pub mod standing;
 pub mod tenants;
 pub mod times;
 mod unserved;

@@ -45,9 +45,10 @@ pub async fn build_delivery(
     let limit_bytes = bundle.manifest.limits.output_bytes();
     let (files, handed) = if bundle.manifest.members().is_empty() {
         let draft = spool.create(limit_bytes).map_err(|error| CallError::host(error.to_string()))?;
-        let (built, content) = bundle.build_sealed(&destination, job, draft, stop).await?;
+        let (built, content, reference) = bundle.build_sealed(&destination, job, draft, stop).await?;
         let rows = (!destination.sends_unchanged()).then_some(built.rows);
-        (vec![OutgoingFile::new(&destination, built.file, content, rows).await?], built.handed)
+        let file = OutgoingFile::new(&destination, built.file, content, rows).await?;
+        (vec![OutgoingFile { reference, ..file }], built.handed)
     } else {
         let options = SetOptions { limit_bytes, keeps_content: destination.version().keeping.keep_clear_text };
         let set = build_set(bundle, &destination, job, spool, options, stop).await?;

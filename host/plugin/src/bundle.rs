@@ -11,7 +11,7 @@ use wasmtime::component::Resource;
 use wasmtime::{Engine, Store};
 use waybill_envelope::FileLabel;
 use waybill_remote::{Reader, Writer};
-use waybill_rules::job::facts::{FileFacts, Listing};
+use waybill_rules::job::facts::{FileFacts, Listing, Sha256};
 use waybill_rules::job::model::ClaimedJob;
 use waybill_rules::job::names::{Parts, check_name};
 use waybill_spool::{Draft, SpoolError, SpoolFile};
@@ -25,10 +25,11 @@ use crate::sandbox::call;
 use crate::sandbox::call::{Bounds, run};
 use crate::sandbox::call_error::CallError;
 use crate::sandbox::declarations::Declarations;
+use crate::sandbox::meanings::Meanings;
 use crate::sandbox::measure::Usage;
 use crate::sandbox::reported::{PluginReport, bounded_name};
 use crate::sandbox::source_wait::SourceWait;
-use crate::sandbox::versions::{BuilderWorld, Delivery, DestinationWorld};
+use crate::sandbox::versions::{AnswersWorld, BuilderWorld, Delivery, DestinationWorld};
 use crate::sandbox::worlds::{self, CallIdentity, RedactionSet, State};
 use waybill_bundle::{ComponentFile, DataMember, Manifest, Member};
 
@@ -51,7 +52,17 @@ pub(crate) struct Prepared {
     pub destination: Option<Arc<dyn DestinationWorld>>,
     /// The builders that members use, by their files.
     pub member_builders: BTreeMap<String, MemberBuilder>,
+    pub reader: Option<LoadedReader>,
 }
+
+pub(crate) struct LoadedReader {
+    pub world: Arc<dyn AnswersWorld>,
+    pub sha256: Sha256,
+    pub meanings: Arc<Meanings>,
+}
+
+/// The word that a builder has reported for its file. It travels beside [`BuiltFile`], whose fields are released.
+pub(crate) type Reference = Option<String>;
 
 pub(crate) struct MemberBuilder {
     pub world: Arc<dyn BuilderWorld>,
@@ -120,7 +131,7 @@ impl Bundle {
         job: &ClaimedJob,
         output: Draft,
     ) -> Result<BuiltFile, CallError> {
-        self.content(destination, job, output, &CancellationToken::new()).await
+        Ok(self.content(destination, job, output, &CancellationToken::new()).await?.0)
     }
 
     /// Builds the file as it is sent. Also returns the bytes of its content, without compression or encryption around it.
@@ -131,7 +142,7 @@ impl Bundle {
         output: Draft,
         stop: &CancellationToken,
     ) -> Result<(BuiltFile, u64), CallError> {
-        let (built, content) = self.build_sealed(destination, job, output, stop).await?;
+        let (built, content, _) = self.build_sealed(destination, job, output, stop).await?;
         Ok((built, content_bytes(&content).await?))
     }
 
@@ -142,9 +153,9 @@ impl Bundle {
         job: &ClaimedJob,
         output: Draft,
         stop: &CancellationToken,
-    ) -> Result<(BuiltFile, SpoolFile), CallError> {
+    ) -> Result<(BuiltFile, SpoolFile, Reference), CallError> {
         self.require_recipients(destination)?;
-        let built = self.content(destination, job, output, stop).await?;
+        let (built, reference) = self.content(destination, job, output, stop).await?;
         let content = built.file.clone();
         let origin =
             if destination.sends_unchanged() { Origin::Upload } else { origin_of(&self.prepared.declarations) };
@@ -154,7 +165,7 @@ impl Bundle {
             label.final_name = self.final_name(destination, job, stop).await?;
         }
         let file = seal(destination, built.file, label, origin, self.manifest.limits.output_bytes(), stop).await?;
-        Ok((BuiltFile { file, ..built }, content))
+        Ok((BuiltFile { file, ..built }, content, reference))
     }
 
     /// True if the builder or the final name implies that the file must be encrypted.
@@ -199,15 +210,15 @@ impl Bundle {
         job: &ClaimedJob,
         output: Draft,
         stop: &CancellationToken,
-    ) -> Result<BuiltFile, CallError> {
+    ) -> Result<(BuiltFile, Reference), CallError> {
         if !self.manifest.members().is_empty() {
             return Err(CallError::host("the bundle has members, so it builds a set and not a single file"));
         }
         if let Some(file) = destination.inputs.file.clone().filter(|_| destination.sends_unchanged()) {
-            return Ok(BuiltFile { file, rows: 0, handed: Arc::default() });
+            return Ok((BuiltFile { file, rows: 0, handed: Arc::default() }, None));
         }
         let Some(world) = self.prepared.builder.clone() else {
-            return supplied_file(destination, output).await;
+            return Ok((supplied_file(destination, output).await?, None));
         };
         let mut source = destination.source.snapshot().unwrap_or_else(|| Arc::clone(&destination.source));
         if let Some(file) = destination.inputs.file.clone() {
@@ -235,7 +246,7 @@ impl Bundle {
         source: Arc<dyn OpenQuery>,
         output: Draft,
         stop: &CancellationToken,
-    ) -> Result<BuiltFile, CallError> {
+    ) -> Result<(BuiltFile, Reference), CallError> {
         let (plugin_job, world) = (plugin_job(destination, job)?, builder.world);
         let mut state = self.state("build", destination, job).with_building(source, output, builder.reads_all);
         state.builtin_builder = builder.component.builtin().map(|one| one.name);
@@ -254,11 +265,12 @@ impl Bundle {
             (store, outcome)
         })
         .await?;
+        let reference = state.output().and_then(|output| output.reference.clone());
         let Some((draft, handed)) = state.into_built() else {
             return Err(CallError::host("the built file no longer exists"));
         };
         let file = draft.finish().await.map_err(|error| CallError::host(error.to_string()))?;
-        Ok(BuiltFile { file, rows, handed })
+        Ok((BuiltFile { file, rows, handed }, reference))
     }
 
     /// The final name for a job, checked against the manifest's pattern.

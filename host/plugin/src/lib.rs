@@ -8,6 +8,7 @@
 //! write to the partner. What it returns is a report: this crate limits its size and proves nothing with it. No other
 //! crate uses wasmtime.
 
+mod answers;
 mod built_delivery;
 mod bundle;
 mod destination;
@@ -20,6 +21,7 @@ mod rehearsed;
 mod sandbox;
 mod set;
 
+pub use answers::{AnswerError, AnswerReading};
 pub use built_delivery::{BuiltDelivery, build_delivery};
 pub use bundle::{BuiltFile, Bundle};
 pub use destination::Destination;

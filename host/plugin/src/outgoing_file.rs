@@ -30,9 +30,16 @@ pub struct OutgoingFile {
     pub rows: Option<u64>,
     /// For a file of a set: which rows of each query its builder got, counted from 0. Any other file has all rows.
     pub rows_read: Option<BTreeMap<String, Range<u64>>>,
+    pub(crate) reference: Option<String>,
 }
 
 impl OutgoingFile {
+    /// The word in the file that the partner quotes in its answers, if its builder has reported one. The worker records
+    /// it before the file is kept or authorized. An archive has that of its first member that has one.
+    pub fn reference(&self) -> Option<&str> {
+        self.reference.as_deref()
+    }
+
     /// A file without a name, which was sealed as this destination says.
     pub(crate) async fn new(
         destination: &Destination,
@@ -52,6 +59,7 @@ impl OutgoingFile {
             content,
             rows,
             rows_read: None,
+            reference: None,
         })
     }
 }

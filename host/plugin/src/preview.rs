@@ -38,8 +38,8 @@ pub fn build_preview<'a>(
         }
         let name = Some(bundle.final_name(destination, job, &stop).await?);
         let output = spool.create(limit_bytes).map_err(|error| CallError::host(error.to_string()))?;
-        let (built, content) = bundle.build_sealed(destination, job, output, &stop).await?;
+        let (built, content, reference) = bundle.build_sealed(destination, job, output, &stop).await?;
         let file = OutgoingFile::new(destination, built.file, content, Some(built.rows)).await?;
-        Ok(PreviewedFiles { single: Some(OutgoingFile { name, ..file }), members: Vec::new() })
+        Ok(PreviewedFiles { single: Some(OutgoingFile { name, reference, ..file }), members: Vec::new() })
     })
 }

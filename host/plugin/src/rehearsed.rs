@@ -1,15 +1,18 @@
 //! Creates destinations for rehearsals, which use at most the addresses of an operator's `destinations.toml`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use uuid::Uuid;
 use waybill_bundle::{BundleError, BundleFacts, BundleFault, DestinationEntry, DestinationVersion, parse_destinations};
-use waybill_remote::{Access, Account, Endpoint, PasswordMethods};
+use waybill_remote::{Access, Account, Endpoint, PasswordMethods, SecretRef, SftpEndpoint};
+use waybill_rules::calendar::DestinationCalendar;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::model::Digests;
-use waybill_rules::policy::DestinationRules;
+use waybill_rules::placeholders::Calendar;
+use waybill_rules::policy::{DestinationRules, Serial};
+use waybill_source::Queries;
 
 use crate::bundle::Bundle;
 use crate::destination::Destination;
@@ -59,6 +62,22 @@ impl Bundle {
         destination
     }
 
+    /// A destination that has the manifest's options, serial numbers and a calendar, but neither a server nor rows.
+    pub fn sample_destination(&self, meter: Meter) -> Destination {
+        let endpoint = Endpoint::Sftp(SftpEndpoint {
+            host: "partner.invalid".to_owned(),
+            port: 0,
+            user: String::new(),
+            directory: ".".to_owned(),
+            host_keys: Vec::new(),
+            secret: SecretRef::PasswordFile(PathBuf::new()),
+        });
+        let no_rows = Arc::new(Queries::new(Uuid::nil(), BTreeMap::new()));
+        let mut destination = self.rehearsed_at(endpoint, &BTreeMap::new(), no_rows, meter);
+        destination.rules.serial = Some(Serial { first: 1 });
+        destination.with_calendar(Some(DestinationCalendar { days_off: Calendar::default(), last_year: None }))
+    }
+
     /// Reads a `destinations.toml` that lies outside the bundle. Paths in it start at its own directory.
     pub fn entries_in(&self, file: &Path) -> Result<Vec<DestinationEntry>, BundleError> {
         let refused = |fault| BundleError { bundle: self.directory.clone(), fault };
@@ -76,6 +95,7 @@ impl Bundle {
             builder: none,
             member_builders: BTreeMap::new(),
             destination: none,
+            reader: None,
             directory,
         };
         parse_destinations(&text, &facts).map_err(|fault| refused(BundleFault::Document(fault)))

@@ -48,7 +48,7 @@ pub(super) async fn check(
         match name(runner, destination).await {
             Ok(name) => {
                 checks.push(named(case, &name));
-                files.extend(single.map(|(file, rows)| KeptBytes { name, file, rows }));
+                files.extend(single.map(|(file, rows)| KeptBytes { name, file, rows, reference: None }));
             }
             Err(why) => checks.push(Check::bad("final name", why)),
         }

@@ -10,11 +10,17 @@ pub(super) struct KeptBytes {
     pub name: String,
     pub file: SpoolFile,
     pub rows: Option<u64>,
+    pub reference: Option<String>,
 }
 
 impl KeptBytes {
     pub fn of(built: &OutgoingFile) -> Self {
-        Self { name: built.name.clone().unwrap_or_default(), file: built.file.clone(), rows: built.rows }
+        Self {
+            name: built.name.clone().unwrap_or_default(),
+            file: built.file.clone(),
+            rows: built.rows,
+            reference: built.reference().map(ToOwned::to_owned),
+        }
     }
 
     pub fn facts(&self) -> FileFacts {

@@ -6,12 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio_util::sync::CancellationToken;
 use waybill_attempt::{
-    AttemptContext, OtherAttempts, add_plugin_report, facts_after_look, observe_attempt, recorded_names,
-    remove_unless_published,
+    AttemptContext, OtherAttempts, RecordLookup, add_plugin_report, facts_after_look, observe_attempt, plugin_reader,
+    recorded_names, remove_unless_published,
 };
-use waybill_remote::{Names, Reader, Session};
+use waybill_remote::{Names, Session};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::facts::FileFacts;
@@ -143,8 +142,10 @@ impl LookContext<'_> {
         let AttemptContext { bundle, destination, job, .. } = self.work;
         let read_back = bundle.manifest.limits.read_back_bytes();
         let mut observation = Receipt::default();
-        let uncounted = observe_attempt(self.session, names, attempt, recorded, read_back, &mut observation).await;
-        let reader = Reader::new(self.session.clone(), Arc::clone(names), CancellationToken::new());
+        let lookup = RecordLookup { record: self.record, job: job.id };
+        let uncounted =
+            observe_attempt(self.session, names, attempt, recorded, &lookup, read_back, &mut observation).await;
+        let reader = plugin_reader(self.session, names, &recorded.contract);
         let observed = bundle.observe(destination, job, self.expected, recorded.baseline.as_ref(), reader).await;
         add_plugin_report(&mut observation, observed);
         if attempt.fenced {

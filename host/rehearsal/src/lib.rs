@@ -6,7 +6,7 @@
 //! [simulated server](waybill_simulated), with its record in memory and under the manifest's limits. The report says
 //! what the plugin did, what the host concluded, and whether the server's log agrees. An unknown outcome never counts
 //! as false; the result of a later look is reported beside it. The files of a set are built once and delivered as kept
-//! bytes, and so is one resend of each case.
+//! bytes, and so is one resend of each case. A reader of answers is run alone on the samples in `tests/answers/`.
 //!
 //! A bundle fails if a conclusion is false, if a call traps, hangs or exceeds a limit, or if the plugin makes a
 //! forbidden request or reports something other than the host observes. It also fails if its file or final name is not
@@ -16,6 +16,7 @@
 //! replayed in every later rehearsal. The simulated server always speaks SFTP and shows changes at once, so the
 //! contract's `settle` time is skipped. Overwriting is rehearsed if a case sets `last`; replacements are not.
 
+mod answers;
 mod case;
 mod checks;
 mod deliveries;
@@ -35,6 +36,7 @@ mod sessions;
 mod set_checks;
 mod template;
 mod terms;
+mod ties;
 mod truth;
 
 use std::collections::BTreeSet;
@@ -115,6 +117,8 @@ pub enum RehearsalError {
     NoSessions { cases: String },
     #[error("nothing would be delivered, because every selected fault is excluded: {why}")]
     AllExcluded { why: String },
+    #[error("a sample answer could not be read: {why}")]
+    Sample { why: String },
     #[error("plugins cannot run here")]
     Plugins(#[from] PluginError),
     #[error("the simulated server failed")]
@@ -176,6 +180,16 @@ async fn rehearse_bundle(directory: &Path, options: &Options) -> Result<Report, 
     let mut reports = Vec::new();
     for case in &loaded.cases {
         reports.push(rehearse_case(&loaded, case, &sessions, options).await?);
+    }
+    if let Some(terms) = loaded.bundle.manifest.answers().filter(|_| !loaded.samples.is_empty()) {
+        let mut deliveries = Vec::new();
+        for case in &loaded.cases {
+            deliveries.extend(ties::of_case(&loaded.runner(case.clone())?).await);
+        }
+        let runner = answers::SampleRunner { bundle: &loaded.bundle, terms, spool: loaded.spool()?, deliveries };
+        for sample in &loaded.samples {
+            reports.push(runner.test(sample, options.bless).await?);
+        }
     }
     Ok(loaded.report(reports, began))
 }

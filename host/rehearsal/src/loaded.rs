@@ -13,6 +13,7 @@ use waybill_plugin::{Bundle, PluginSettings, Plugins};
 use waybill_simulated::ssh;
 use waybill_spool::Spool;
 
+use super::answers::{self, Sample};
 use super::case::{self, Case};
 use super::report::{CaseReport, Report};
 use super::rows::{self, RequiredParameters};
@@ -24,6 +25,8 @@ pub(super) struct LoadedBundle {
     pub directory: PathBuf,
     /// The selected cases.
     pub cases: Vec<Case>,
+    /// The selected sample answers.
+    pub samples: Vec<Sample>,
     /// The names of all cases.
     pub known: Vec<String>,
     needed: Arc<RequiredParameters>,
@@ -47,7 +50,7 @@ impl LoadedBundle {
         options.faults()?;
         options.tell(Progress::Loading);
         // The cases are read first, so that their faults are reported without waiting for the compiler.
-        let (mut cases, known) = cases(directory, options)?;
+        let (mut cases, samples, known) = cases(directory, options)?;
         let needed = Arc::new(rows::needed(directory)?);
         let own = ScratchDirectory::make()?;
         let cache_dir = options.compiled.clone().unwrap_or_else(|| own.path("compiled"));
@@ -59,6 +62,10 @@ impl LoadedBundle {
         // A longer time is left as it is: an attempt never waits for it, and leaves the outcome to a look.
         if waits == Waits::Skipped && settle.is_some_and(|settle| settle <= attempt::LONGEST_SETTLE) {
             *settle = Some(Duration::ZERO);
+        }
+        // Without a reader, the folder is the author's own.
+        if cases.is_empty() && bundle.manifest.answers().is_none() {
+            return Err(RehearsalError::NoCases { directory });
         }
         let bundle = Arc::new(bundle);
         for case in &mut cases {
@@ -76,7 +83,7 @@ impl LoadedBundle {
             }
             case.suits(&bundle.manifest).map_err(RehearsalError::Case)?;
         }
-        Ok(Self { bundle, directory, cases, known, needed, own })
+        Ok(Self { bundle, directory, cases, samples, known, needed, own })
     }
 
     pub fn runner(&self, case: Case) -> Result<CaseRunner, RehearsalError> {
@@ -85,11 +92,15 @@ impl LoadedBundle {
             directory: self.directory.clone(),
             case,
             needed: Arc::clone(&self.needed),
-            spool: Spool::open(&self.own.path("spool"))?,
+            spool: self.spool()?,
             password: self.own.path("password"),
             proofs: Mutex::new(BTreeMap::new()),
             members: OnceLock::new(),
         })
+    }
+
+    pub fn spool(&self) -> Result<Spool, RehearsalError> {
+        Ok(Spool::open(&self.own.path("spool"))?)
     }
 
     pub fn report(&self, cases: Vec<CaseReport>, began: Instant) -> Report {
@@ -104,19 +115,23 @@ impl LoadedBundle {
     }
 }
 
-fn cases(directory: &Path, options: &Options) -> Result<(Vec<Case>, Vec<String>), RehearsalError> {
+fn cases(directory: &Path, options: &Options) -> Result<(Vec<Case>, Vec<Sample>, Vec<String>), RehearsalError> {
     let mut cases = case::all(&directory.join("tests")).map_err(RehearsalError::Case)?;
-    if cases.is_empty() {
+    let mut samples = answers::samples(&directory.join("tests"))?;
+    if cases.is_empty() && samples.is_empty() {
         return Err(RehearsalError::NoCases { directory: directory.to_owned() });
     }
     let known: Vec<String> = cases.iter().map(|case| case.name.clone()).collect();
     if let Some(only) = &options.only {
-        cases.retain(|case| case.name == *only);
-        if cases.is_empty() {
+        let known: Vec<&str> =
+            known.iter().chain(samples.iter().map(|sample| &sample.name)).map(String::as_str).collect();
+        if !known.contains(&only.as_str()) {
             return Err(RehearsalError::NoSuchCase { name: only.clone(), known: known.join(", ") });
         }
+        cases.retain(|case| case.name == *only);
+        samples.retain(|sample| sample.name == *only);
     }
-    Ok((cases, known))
+    Ok((cases, samples, known))
 }
 
 /// The rehearsal's temporary directory, for built files, the password and, by default, compiled components.

@@ -1,5 +1,6 @@
 //! The record of a rehearsed attempt, kept in memory in place of the store. Faults are timed by its phase.
 
+use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures::future::BoxFuture;
@@ -13,6 +14,7 @@ use waybill_remote::{CheckResult, Fence, FenceRefused, Journal, ServerFacts, Ser
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory};
+use waybill_rules::job::quotes::{Fits, Quote, fits_of_sole_delivery};
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::job::verdict::Conclusion;
 
@@ -47,12 +49,15 @@ pub(super) struct MemoryRecord {
     last: Option<FileFacts>,
     /// The attempt sends this file, and does not build one.
     kept_bytes: Option<KeptBytes>,
+    serial: Option<i64>,
     kept: Mutex<RecordState>,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct RecordState {
     pub expected: Option<FileFacts>,
+    /// What the builder reported for the file of this attempt.
+    pub reference: Option<String>,
     pub intended: Option<(PublishForm, Instant)>,
     pub answered: bool,
     pub evidence: Vec<Evidence>,
@@ -90,11 +95,16 @@ impl MemoryRecord {
         proof: ServerProof,
         last: Option<FileFacts>,
     ) -> Self {
-        Self { seen: Box::new(seen), faults, proof, last, kept_bytes: None, kept: Mutex::default() }
+        Self { seen: Box::new(seen), faults, proof, last, kept_bytes: None, serial: None, kept: Mutex::default() }
     }
 
     pub fn sending(self, kept_bytes: Option<KeptBytes>) -> Self {
+        self.lock().reference = kept_bytes.as_ref().and_then(|kept| kept.reference.clone());
         Self { kept_bytes, ..self }
+    }
+
+    pub fn numbered(self, serial: Option<i64>) -> Self {
+        Self { serial, ..self }
     }
 
     pub fn phase(&self) -> Phase {
@@ -163,6 +173,24 @@ impl AttemptRecord for MemoryRecord {
     fn plan<'a>(&'a self, _: &'a waybill_spool::Spool) -> BoxFuture<'a, Result<FilePlan, AttemptEnd>> {
         let build = FilePlan::Build { compares_content: false, may_keep: false };
         Box::pin(async { Ok(self.kept_bytes.as_ref().map_or(build, KeptBytes::plan)) })
+    }
+
+    fn note_references<'a>(
+        &'a self,
+        built: &'a waybill_plugin::BuiltDelivery,
+    ) -> BoxFuture<'a, Result<(), AttemptEnd>> {
+        self.lock().reference = built.files.first().and_then(|one| one.reference()).map(ToOwned::to_owned);
+        Box::pin(async { Ok(()) })
+    }
+
+    /// A rehearsed delivery is the only one.
+    fn fits<'a>(&'a self, _: Uuid, quotes: &'a BTreeSet<Quote>) -> BoxFuture<'a, Result<Fits, RecordError>> {
+        let (kept, serial) = (self.lock(), self.serial.map(|serial| serial.to_string()));
+        let fits = kept
+            .expected
+            .as_ref()
+            .map(|file| fits_of_sole_delivery(quotes, &file.name, serial.as_deref(), kept.reference.as_deref()));
+        Box::pin(async { Ok(fits.unwrap_or_default()) })
     }
 
     fn authorize<'a>(&'a self, expected: &'a FileFacts, _: &'a FinalNameLocation) -> BoxFuture<'a, Authorization> {

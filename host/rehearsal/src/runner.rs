@@ -140,7 +140,7 @@ impl CaseRunner {
         let replaces = last.is_some() && contract.overwrites_last.is_some();
         let counted = Arc::clone(&server);
         let record = MemoryRecord::new(move || counted.log().len(), faults, proof.clone(), last);
-        let record = Arc::new(record.sending(self.member(&expected.name)));
+        let record = Arc::new(record.sending(self.member(&expected.name)).numbered(self.case.inputs.serial));
         let stop = StopSignal::new();
         self.acknowledge_when_published(&server, &record, &names);
         let scene = RunParts { server: &server, record: &record, names: &names, naming, replaces, stop: &stop };

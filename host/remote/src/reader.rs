@@ -28,6 +28,7 @@ pub struct Reader {
     final_name_known_free: Arc<AtomicBool>,
     /// The plugin has read the delivered file, which some servers count as its download.
     read_final_name: Arc<AtomicBool>,
+    unreadable: Arc<[String]>,
 }
 
 impl Reader {
@@ -40,7 +41,14 @@ impl Reader {
             request_failed: Arc::default(),
             final_name_known_free: Arc::default(),
             read_final_name: Arc::default(),
+            unreadable: Arc::default(),
         }
+    }
+
+    /// Refuses reads of these triggers, whose removal is the partner's receipt.
+    #[must_use]
+    pub fn never_reading(self, triggers: Vec<String>) -> Self {
+        Self { unreadable: triggers.into(), ..self }
     }
 
     /// Passes on what the host has just observed under the final name. If the name was free, the plugin's first `stat`
@@ -95,6 +103,10 @@ impl Reader {
     /// Reads at most `most` bytes of a declared file, from `offset`.
     pub async fn read(&self, name: &str, offset: u64, most: u32) -> Result<Vec<u8>, RemoteError> {
         self.require_declared(name)?;
+        if self.unreadable.iter().any(|trigger| trigger == name) {
+            let why = "may not be read, because a read could remove it, and its removal is the partner's receipt";
+            return Err(RemoteError::forbidden(format!("{} {why}", quoted(name))));
+        }
         if offset.checked_add(u64::from(most)).is_none() {
             return Err(RemoteError::Invalid { why: format!("the offset {offset} is past the end of any file") });
         }

@@ -1,6 +1,7 @@
 //! The rules: pure decisions, without input or output, clock or runtime.
 
 pub mod access;
+pub mod answers;
 pub mod calendar;
 pub mod calendar_file;
 pub mod counting;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
+use waybill_answers::AnswerFetcher;
 use waybill_api::relay::Responder;
 use waybill_api::{Gateway, LocalWorker};
 use waybill_attempt::SharedResources;
@@ -81,6 +82,16 @@ impl Assembly<'_> {
             .with_context(|| format!("the data directory {} cannot be created", data.display()))?;
         let idle = Duration::from_secs(settings.session_idle_seconds);
         let sessions = SessionCache::with_logins(SessionLimits::default(), idle, logins::across_hosts(&pool));
+        let spool = Spool::open(&data.join("spool"))?;
+        let fetcher = AnswerFetcher {
+            pool: pool.clone(),
+            registry: self.registry.clone(),
+            sessions: sessions.clone(),
+            spool: spool.clone(),
+            uploads: self.config.uploads()?,
+            stop: self.stop.clone(),
+        };
+        self.duties.every("answer_fetcher", POLL, fetcher, AnswerFetcher::run_once);
         let parts = WorkerParts {
             keeper_pool: self.open(Role::Worker, 4).await?,
             receiver: Receiver::new(pool.clone(), &self.name, HOLD).with_nats(self.nats.clone()),
@@ -88,7 +99,7 @@ impl Assembly<'_> {
             name: self.name.clone(),
             pool,
             registry: self.registry.clone(),
-            resources: SharedResources { spool: Spool::open(&data.join("spool"))?, sessions },
+            resources: SharedResources { spool, sessions },
             uploads: self.config.uploads()?,
             lease: settings.lease(),
             renew_every: settings.renew(),

@@ -5,11 +5,12 @@ use std::sync::OnceLock;
 use anyhow::Context;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
+use waybill_api::requests::answers::ListRefusedRows;
 use waybill_api::requests::audit::{ExportAudit, ReadAudit};
 use waybill_api::requests::destinations::ListDestinations;
 use waybill_api::requests::installation::ListTenants;
 use waybill_api::requests::job_reads::DownloadHistory;
-use waybill_api::requests::kept_files::{DownloadKeptFile, PreviewKeptFile};
+use waybill_api::requests::kept_files::PreviewKeptFile;
 use waybill_api::requests::partners::{PreviewFile, TryQuery};
 use waybill_api::{Call, Caller, Gateway, Operation, Route};
 use waybill_operations::jobs::kept::Download;
@@ -25,7 +26,8 @@ use super::names::{self, Names};
 use super::profiles::{self, Profile};
 
 /// The operations whose answers are records or rows, which are printed as they are stored.
-const RECORDS: [&str; 6] = [
+const RECORDS: [&str; 7] = [
+    ListRefusedRows::ROUTE.name,
     DownloadHistory::ROUTE.name,
     ReadAudit::ROUTE.name,
     ExportAudit::ROUTE.name,
@@ -186,9 +188,8 @@ impl Session {
             .context("the request was done, but its answer cannot be read; use the host's version of this program")
     }
 
-    pub async fn download(&self, request: DownloadKeptFile) -> anyhow::Result<Download> {
-        let (route, input, tenant) =
-            (DownloadKeptFile::ROUTE, serde_json::from_value(json!(request))?, self.tenant.clone());
+    pub async fn download<O: Operation>(&self, request: O) -> anyhow::Result<Download> {
+        let (route, input, tenant) = (O::ROUTE, serde_json::from_value(json!(request))?, self.tenant.clone());
         Ok(match &self.channel {
             Channel::Api(client) => Box::pin(client.download(&route, input, tenant.as_deref())).await?,
             Channel::Database(gateway, caller) => {

@@ -3,6 +3,7 @@
 //! Every command says what it did or what to do next, prints JSON on request, and ends with an exit code that scripts can use:
 //! 0 done, 1 failed, 2 wrong arguments, 3 not found, 4 refused in the current state, 5 result unknown: try again.
 
+mod answer;
 mod arguments;
 mod audit;
 mod backend;
@@ -24,6 +25,7 @@ mod plugin;
 mod profiles;
 mod purge;
 mod row;
+mod saved_files;
 mod schedule;
 mod serve;
 mod standing_order;
@@ -96,6 +98,9 @@ enum Command {
     /// Find the file that carried a row; skip rows, or let them leave again.
     #[command(subcommand)]
     Row(row::RowCommand),
+    /// List the partners' answers; tie or dismiss one that fits no job.
+    #[command(subcommand)]
+    Answer(answer::AnswerCommand),
     Console(console::Console),
     Doctor(doctor::Doctor),
     /// List destinations; disable or enable one, or resume it after a fix.
@@ -199,6 +204,7 @@ async fn run(common: &Common, output: Output, command: Command) -> anyhow::Resul
         Command::Tenant(command) => Box::pin(command.run(&backend, output)).await,
         Command::Job(command) => Box::pin(command.run(&backend, output)).await,
         Command::Row(command) => Box::pin(command.run(&backend, output)).await,
+        Command::Answer(command) => Box::pin(command.run(&backend, output)).await,
         Command::Schedule(command) => Box::pin(command.run(&backend, output)).await,
         Command::Host(command) => Box::pin(command.run(&backend, output)).await,
         Command::Token(command) => Box::pin(command.run(&backend, output)).await,

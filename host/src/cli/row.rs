@@ -5,10 +5,12 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use waybill_api::Operation as _;
 use waybill_api::requests::fields::Words;
+use waybill_api::requests::job_reads::ShowJob;
 use waybill_api::requests::rows::{ConfirmRows, FindRow, ReleaseRows, SkipRows};
 use waybill_operations::rows::{FoundRow, MOST_KEY_BYTES};
-use waybill_operations::words::at;
+use waybill_operations::words::{at, bounded};
 
 use super::arguments::{By, Tenant, UsageError, job_name, pair, words};
 use super::backend::Backend;
@@ -16,7 +18,9 @@ use super::output::{Ended, Output};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum RowCommand {
-    /// Show which file carried a row, and when.
+    /// Show which file carried a row, when, and what the partner has answered.
+    ///
+    /// A partner's reason is shown only to the role downloader, and that is recorded in the audit.
     #[command(
         after_help = "Examples:\n  waybill row find 4711\n  waybill row find invoice=2026-17 line=3 --destination acme"
     )]
@@ -32,11 +36,15 @@ pub(super) enum RowCommand {
         query: Option<String>,
         #[command(flatten)]
         tenant: Tenant,
+        #[command(flatten)]
+        by: By,
     },
     /// Record the rows that a query returns now as sent, without sending them.
     #[command(after_help = "Examples:\n  waybill row skip acme --reason 'the old tool has sent them' --dry-run\n  \
 waybill row skip acme --keys received.csv --reason 'the partner has listed them'")]
     Skip {
+        /// The destination's name or id.
+        destination: String,
         #[command(flatten)]
         decision: Decision,
         /// A parameter of the query. It overrides that of the next scheduled run. Repeat for several.
@@ -45,8 +53,12 @@ waybill row skip acme --keys received.csv --reason 'the partner has listed them'
     },
     /// Let rows that count as sent leave again, with the next file for which the query returns them.
     #[command(after_help = "Examples:\n  waybill row release acme 4711 4712 --reason 'the bank has returned them'\n  \
-waybill row release acme --job payments-0612 --reason 'the bank has discarded the file' --dry-run")]
+waybill row release acme --job payments-0612 --reason 'the bank has discarded the file' --dry-run\n  \
+waybill row release --job payments-0612 --refused --reason 'the accounts are corrected'")]
     Release {
+        /// The destination's name or id. Not needed with --job.
+        #[arg(required_unless_present = "job")]
+        destination: Option<String>,
         #[command(flatten)]
         decision: Decision,
         /// One key after another, each with one value for each of its columns.
@@ -55,6 +67,9 @@ waybill row release acme --job payments-0612 --reason 'the bank has discarded th
         /// Release all rows of this job's file.
         #[arg(long, value_parser = job_name, conflicts_with_all = ["key", "key_file"])]
         job: Option<String>,
+        /// Of the job's rows, release only those that the partner has refused.
+        #[arg(long, requires = "job", conflicts_with_all = ["key", "key_file", "query"])]
+        refused: bool,
     },
     /// State that the record lacks no row that has left. Jobs wait for this after a restore, or when a key is new.
     #[command(after_help = "Example:\n  waybill row confirm acme --reason 'compared with the list from the partner'")]
@@ -73,8 +88,6 @@ waybill row release acme --job payments-0612 --reason 'the bank has discarded th
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Decision {
-    /// The destination's name or id.
-    destination: String,
     /// The query's name. Not needed if only one has a key for its rows.
     #[arg(long, value_name = "NAME")]
     query: Option<String>,
@@ -98,23 +111,30 @@ impl RowCommand {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let why = |reason: Option<String>| Words(reason.unwrap_or_else(|| "a dry run".to_owned()));
         match self {
-            Self::Find { key, destination, query, tenant } => {
-                let found = backend.ask(&tenant, None, FindRow { key, destination, query }).await?;
+            Self::Find { key, destination, query, tenant, by } => {
+                let request = FindRow { key, destination, query, without_reasons: false };
+                let found = backend.ask(&tenant, by.name.is_some().then_some(&by), request).await?;
                 output.answer(&found, || found.about.rows.iter().map(history).collect::<Vec<_>>().join("\n\n"))?;
                 Ok(Ended::Done)
             }
-            Self::Skip { decision, scope } => {
-                let Decision { destination, query, key_file, reason, dry_run, tenant, by } = decision;
+            Self::Skip { destination, decision, scope } => {
+                let Decision { query, key_file, reason, dry_run, tenant, by } = decision;
                 let (key_file, scope) = (key_file.as_deref().map(read_keys).transpose()?, scope.into_iter().collect());
                 let request =
                     SkipRows { destination, query, scope, key_file, key_digests: None, reason: why(reason), dry_run };
                 output.done(&backend.ask(&tenant, (!dry_run).then_some(&by), request).await?, "")
             }
-            Self::Release { decision, key: keys, job } => {
-                let Decision { destination, query, key_file, reason, dry_run, tenant, by } = decision;
+            Self::Release { destination, decision, key: keys, job, refused } => {
+                let Decision { query, key_file, reason, dry_run, tenant, by } = decision;
                 let key_file = key_file.as_deref().map(read_keys).transpose()?;
-                let request = ReleaseRows { destination, query, keys, key_file, job, reason: why(reason), dry_run };
-                output.done(&backend.ask(&tenant, (!dry_run).then_some(&by), request).await?, "")
+                let session = backend.open(ReleaseRows::ROUTE.login, &tenant, (!dry_run).then_some(&by)).await?;
+                let destination = match (destination, job.clone()) {
+                    (None, Some(job)) => session.call(ShowJob { job }).await?.job.destination.to_string(),
+                    (named, _) => named.unwrap_or_default(),
+                };
+                let reason = why(reason);
+                let request = ReleaseRows { destination, query, keys, key_file, job, refused, reason, dry_run };
+                output.done(&session.call(request).await?, "")
             }
             Self::Confirm { destination, reason, tenant, by } => {
                 let request = ConfirmRows { destination, reason: Words(reason) };
@@ -130,6 +150,9 @@ fn history(row: &FoundRow) -> String {
         let job = event.job.map(|job| format!(" (job {job})")).unwrap_or_default();
         // Writing to a string cannot fail.
         let _ = write!(text, "\n  {}  {}{job}", at(event.at.0), event.sentence);
+        text.extend(
+            event.partner_reason.iter().map(|reason| format!("\n{:24}Their reason: {}", "", bounded(reason, 400))),
+        );
     }
     text
 }

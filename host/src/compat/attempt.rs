@@ -40,5 +40,14 @@ pub async fn look_back(
     read_back_up_to: u64,
     observation: &mut Receipt,
 ) {
-    waybill_attempt::observe_attempt(session, names, attempt, recorded, read_back_up_to, observation).await;
+    waybill_attempt::observe_attempt(
+        session,
+        names,
+        attempt,
+        recorded,
+        &waybill_attempt::NoLookup,
+        read_back_up_to,
+        observation,
+    )
+    .await;
 }

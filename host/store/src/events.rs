@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use uuid::Uuid;
+use waybill_rules::answers::AnswerResult;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -16,8 +17,8 @@ use crate::owed::problems::FileState;
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Event {
     /// `job.queued`, `job.running`, `job.delivering`, `job.ended`, `job.outcome_unknown`, `job.contradicted`,
-    /// `job.deadline_missed`, `job.awaits_approval`, `destination.needs_attention`, `schedule.period_open`, `problem.opened`,
-    /// `problem.closed`, `incident.opened` or `incident.closed`.
+    /// `job.deadline_missed`, `job.awaits_approval`, `job.answered`, `answer.needs_person`, `destination.needs_attention`,
+    /// `schedule.period_open`, `problem.opened`, `problem.closed`, `incident.opened` or `incident.closed`.
     #[serde(rename = "type")]
     pub kind: String,
     pub timestamp: Timestamp,
@@ -60,6 +61,34 @@ pub struct EventData {
     pub state: Option<FileState>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub incident: Option<Incident>,
+    #[serde(flatten)]
+    pub answered: AnswerData,
+}
+
+/// What `job.answered` and `answer.needs_person` say about a partner's answer.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct AnswerData {
+    /// The answer's id.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub answer: Option<Uuid>,
+    /// The name of the answer that needs a person.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub answer_name: Option<String>,
+    /// `unreadable`, or `read` if that answer has a part that is tied to no job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<String>,
+    /// What all answers to the job's file add up to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub result: Option<AnswerResult>,
+    /// Such as `1,998 of 2,000 accepted`, if the answers show that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub summary: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rows: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub accepted_rows: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refused_rows: Option<u64>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -77,6 +77,9 @@ pub struct Concern {
     pub subject: String,
     /// The cause, where one is recorded.
     pub why: Option<String>,
+    /// The partner's answer that it is about.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub answer: Option<Uuid>,
 }
 
 /// At most 50 of each kind.
@@ -85,7 +88,7 @@ pub async fn concerns(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Conce
         Concern,
         r#"-- store::concerns
            SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!",
-                  CASE WHEN kind = 'needs_attention' THEN attention_why END AS why
+                  CASE WHEN kind = 'needs_attention' THEN attention_why END AS why, NULL::uuid AS answer
            FROM (SELECT *, row_number() OVER (PARTITION BY kind ORDER BY job_id DESC) AS place
                  FROM (TABLE concerns UNION ALL TABLE awaited_statements) AS concern JOIN destinations ON id = destination_id
                  WHERE coalesce(tenant_id = ANY ($1), true)
@@ -99,7 +102,23 @@ pub async fn concerns(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Conce
     let mut concerns = run!(pool, "concerns", query.fetch_all)?;
     concerns.extend(unclear_answers(pool, tenants).await?);
     concerns.extend(long_name_waits(pool, tenants).await?);
+    concerns.extend(answer_troubles(pool, tenants).await?);
     Ok(concerns)
+}
+
+/// Answers that cannot be fetched, read or tied, and those that are overdue.
+async fn answer_troubles(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Concern>, StoreError> {
+    let query = sqlx::query_as!(
+        Concern,
+        r#"-- store::answer_troubles
+           SELECT kind AS "kind!", tenant_id AS "tenant!", id AS "destination!", name AS "destination_name!", job_id AS job,
+                  subject AS "subject!", (SELECT problem FROM answers WHERE answers.id = answer_id) AS why, answer_id AS answer
+           FROM (SELECT *, row_number() OVER (PARTITION BY kind ORDER BY job_id DESC, answer_id DESC) AS place
+                 FROM answer_troubles JOIN destinations ON id = destination_id WHERE coalesce(tenant_id = ANY ($1), true)) AS ranked
+           WHERE place <= 50"#,
+        tenants
+    );
+    run!(pool, "answer_troubles", query.fetch_all)
 }
 
 /// Jobs that have waited long for the partner to take our previous file.
@@ -107,7 +126,8 @@ async fn long_name_waits(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Co
     let query = sqlx::query_as!(
         Concern,
         r#"-- store::long_name_waits
-           SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!", why
+           SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!", why,
+                  NULL::uuid AS answer
            FROM long_name_waits JOIN destinations ON id = destination_id
            WHERE coalesce(tenant_id = ANY ($1), true)
            ORDER BY job_id DESC LIMIT 50"#,
@@ -122,7 +142,7 @@ async fn unclear_answers(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Co
         Concern,
         r#"-- store::unclear_answers
            SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!",
-                  NULL::text AS why
+                  NULL::text AS why, NULL::uuid AS answer
            FROM unclear_answers JOIN destinations ON id = destination_id
            WHERE coalesce(tenant_id = ANY ($1), true)
            ORDER BY job_id DESC LIMIT 50"#,

@@ -14,6 +14,7 @@
 
 mod access;
 pub mod adopted_files;
+pub mod answers;
 mod attempts;
 mod database;
 mod destinations;
@@ -90,6 +91,7 @@ pub use destinations::upsert_destination::{
     JoinOutcome, JoinedDestination, PresentedVersion, differing_digests, upsert_destinations,
 };
 pub use destinations::{calendars, versions};
+pub use history::answer_to::answer_to;
 pub use history::attempt_on_record::attempt_on_record;
 pub use history::events_of::{
     AttemptEvent, RecordedCancellation, RecordedEdit, cancellations_of, edits_of, events_of, events_of_jobs,
@@ -97,6 +99,7 @@ pub use history::events_of::{
 pub use history::key_history::{FinalPlace, key_history, key_history_at};
 pub use history::known_keys::known_keys;
 pub use history::name_holder::name_holder;
+pub use history::quote_fits::quote_fits;
 pub use jobs::circumstances::{Circumstances, circumstances_of};
 pub use jobs::create::{Creation, CreationDetails, NewJob, create};
 pub use jobs::create_once::{

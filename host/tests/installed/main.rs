@@ -3,6 +3,7 @@
 //! They are in this package and not in `tests/suite` because Cargo builds a program only for its own package's tests.
 #![cfg(test)]
 
+mod answers;
 mod database;
 mod files;
 mod hosts;

@@ -3,26 +3,29 @@
 //!
 //! Nothing is written at the partner. The host observes in a session of its own, and keeps the destination plugin's
 //! report beside its observation. If the server is unreachable or too slow, the observation says that nothing is known,
-//! which is no evidence either way.
+//! which is no evidence either way. Answers that a reader has read are on record already, and count in any case.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_attempt::{
-    OtherAttempts, UncountedAcknowledgments, add_plugin_report, facts_after_look, observe_attempt, recorded_names,
+    OtherAttempts, QuoteLookup, RecordError, UncountedAcknowledgments, add_plugin_report, facts_after_look,
+    observe_attempt, plugin_reader, recorded_names,
 };
 use waybill_plugin::{Bundle, Destination, Registry, ServedDestination};
-use waybill_remote::{LoginLimiter, Names, Reader, ServerVisibility, Session, SessionLimits};
+use waybill_remote::{LoginLimiter, Names, ServerVisibility, Session, SessionLimits};
 use waybill_rules::job::contract::Contract;
-use waybill_rules::job::evidence::{PublishForm, Receipt};
+use waybill_rules::job::evidence::{Acknowledged, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
 use waybill_rules::job::on_record::{AttemptOnRecord, Folder, Recorded};
+use waybill_rules::job::quotes::{Fits, Quote};
 use waybill_rules::job::read_back;
 use waybill_rules::job::status::Status;
-use waybill_rules::job::verdict::{Publish, Removal, VerdictFacts, compare};
+use waybill_rules::job::verdict::{Acceptance, Publish, Removal, VerdictFacts, compare};
 use waybill_store::{self as store, Pool, StoreError};
 
 use super::against_record::against_record;
@@ -58,7 +61,7 @@ pub(super) struct Inspection {
     pub temporary: Option<String>,
     /// The session of this look, which is still open. It is `None` if no usable session could be opened.
     pub session: Option<Session>,
-    _slot: store::SessionSlot,
+    _slot: Option<store::SessionSlot>,
 }
 
 /// Why a look could not be made.
@@ -111,22 +114,31 @@ impl Inspector {
         };
         let Some(expected) = attempt.expected.clone() else { return Ok(Err(NoInspection::NeverAuthorized)) };
         let Some(served) = self.registry.find(attempt.job.destination) else { return Ok(Err(NoInspection::NotServed)) };
-        let Some(slot) = store::SessionSlot::wait(pool, attempt.job.destination, within / 3).await? else {
+        let slot = store::SessionSlot::wait(pool, attempt.job.destination, within / 3).await?;
+        // Without a session, a look is worth making only for an answer that it has not recorded yet.
+        if slot.is_none() && store::answer_to(pool, &attempt).await?.is_none_or(|answer| is_recorded(&attempt, &answer))
+        {
             return Ok(Err(NoInspection::NoFreeSession));
-        };
+        }
         let now = &served.bundle.manifest.contract;
         let recorded = Recorded::of(&attempt, now, &served.destination.digests.contract);
         let names = Arc::new(recorded_names(&attempt, &recorded, &expected));
         let too_long = format!("looking at the partner took longer than {} s", within.as_secs());
-        let (session, observation) = match self.open_session(pool, &served.destination, &attempt, &expected.name).await
-        {
+        let session = if slot.is_some() {
+            self.open_session(pool, &served.destination, &attempt, &expected.name).await
+        } else {
+            Err("all sessions that the server allows were in use".to_owned())
+        };
+        let lookup = StoreLookup { pool, job };
+        let (session, mut observation) = match session {
             Ok(session) => {
                 let (mut observation, mut uncounted) =
                     (nothing_known(&names, &too_long), UncountedAcknowledgments::default());
                 let read_back = read_back_bytes(pool, &served, &session, &attempt, &recorded).await?;
                 let looking = async {
                     uncounted =
-                        observe_attempt(&session, &names, &attempt, &recorded, read_back, &mut observation).await;
+                        observe_attempt(&session, &names, &attempt, &recorded, &lookup, read_back, &mut observation)
+                            .await;
                     add_plugin_observation(&served, &session, &names, &attempt, &expected, &recorded, &mut observation)
                         .await;
                 };
@@ -150,6 +162,10 @@ impl Inspector {
             }
             Err(why) => (None, nothing_known(&names, &why)),
         };
+        // This is read last, so that an answer which came during the look counts too.
+        if let Some(answer) = store::answer_to(pool, &attempt).await? {
+            observation.count_answer(answer);
+        }
         let history = store::key_history(pool, job, attempt.job.attempt).await?;
         let others = OtherAttempts { expected: &history.others, past_the_fence: history.past_fence };
         let facts = facts_after_look(&attempt, &recorded, &observation, others, began.elapsed());
@@ -252,13 +268,31 @@ async fn add_plugin_observation(
     observation: &mut Receipt,
 ) {
     let ServedDestination { bundle, destination } = served;
-    let reader = Reader::new(session.clone(), Arc::clone(names), CancellationToken::new());
+    let reader = plugin_reader(session, names, &recorded.contract);
     let observed =
         bundle.observe(destination, &attempt.job, expected, recorded.baseline.as_ref(), reader.clone()).await;
     if let Some(look) = observation.look.clone().filter(|_| reader.has_read_final_name()) {
         observation.look = Some(session.observe_after_read(look).await);
     }
     add_plugin_report(observation, observed);
+}
+
+struct StoreLookup<'a> {
+    pool: &'a Pool,
+    job: Uuid,
+}
+
+impl QuoteLookup for StoreLookup<'_> {
+    fn fits<'a>(&'a self, quotes: &'a BTreeSet<Quote>) -> BoxFuture<'a, Result<Fits, RecordError>> {
+        Box::pin(async move {
+            let fits = store::quote_fits(self.pool, self.job, quotes).await;
+            fits.map_err(|error| RecordError { why: waybill_telemetry::log::error_chain(&error) })
+        })
+    }
+}
+
+fn is_recorded(attempt: &AttemptOnRecord, answer: &Acknowledged) -> bool {
+    attempt.evidence.iter().filter_map(Evidence::look).any(|look| look.acknowledgments.contains(answer))
 }
 
 fn nothing_known(names: &Names, why: &str) -> Receipt {
@@ -276,6 +310,14 @@ impl Inspection {
     pub fn has_leftover_link(&self) -> bool {
         let there = self.observation.temporary.as_ref().is_some_and(|look| matches!(look.found, Found::Present(_)));
         there && self.contract.may_remove_temporaries && self.attempt.publish_intended == Some(PublishForm::Link)
+    }
+
+    /// Returns true if an acknowledgment is agreed, and the partner has said no more than that the file has arrived.
+    pub fn awaits_acknowledgment(&self) -> bool {
+        let looks = self.attempt.evidence.iter().filter_map(Evidence::look).chain([&self.observation]);
+        let is_undecided = looks.flat_map(|look| &look.acknowledgments).all(Acknowledged::is_only_a_receipt);
+        self.acknowledgment_period.is_some()
+            && self.facts.is_some_and(|facts| facts.acceptance == Acceptance::None || is_undecided)
     }
 
     /// Returns false if the server did not say what is under the final name.

@@ -21,8 +21,7 @@ use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::facts::Found;
 use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::{
-    Acceptance, Conclusion, NotDeliveredProof, RemovalPermission, UnfencedFacts, after_removal, without_fence,
-    worth_removing,
+    Conclusion, NotDeliveredProof, RemovalPermission, UnfencedFacts, after_removal, without_fence, worth_removing,
 };
 use waybill_rules::policy::growing_delay;
 use waybill_store::{self as store, DueLook, NextLook, Pool, Reconciliation, StoreError, Write};
@@ -328,8 +327,7 @@ impl Reconciler {
         }
         // The wait for an acknowledgment ends only with a look that could read the acknowledgments.
         let unread = inspection.observation.unread.is_some();
-        let awaited = inspection.acknowledgment_period.is_some()
-            && inspection.facts.is_some_and(|facts| facts.acceptance == Acceptance::None);
+        let awaited = inspection.awaits_acknowledgment();
         let next =
             if look.last && !(unread && awaited) { NextLook::Never } else { NextLook::After(self.next_wait(look)) };
         store::finish_look(&self.pool, look, inspection.host_observation().as_ref(), next).await?;
@@ -352,7 +350,7 @@ impl Reconciler {
         for why in observation.unread.iter().chain(&observation.not_understood) {
             tracing::warn!(job = %look.job, attempt = %look.attempt, why, "the partner's answer files could not be read or understood");
         }
-        for said in observation.acknowledgments.iter().filter(|said| said.says != "accepted") {
+        for said in observation.acknowledgments.iter().filter(|said| !said.proves_arrival()) {
             tracing::warn!(job = %look.job, attempt = %look.attempt, answer = said.name, says = said.says, "the partner did not accept the file; `waybill job explain` says what to do");
         }
         for difference in &observation.differences {

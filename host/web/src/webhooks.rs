@@ -38,6 +38,7 @@ pub fn drain(
     let known = [
         default_events(),
         ["job.queued", "job.running", "job.delivering", "schedule.period_open"].map(str::to_owned).into(),
+        ["job.answered", "answer.needs_person"].map(str::to_owned).into(),
         ["problem.opened", "problem.closed", "incident.opened", "incident.closed"].map(str::to_owned).into(),
     ]
     .concat();

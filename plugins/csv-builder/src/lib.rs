@@ -23,15 +23,17 @@ struct CsvBuilder;
 
 impl Builder for CsvBuilder {
     fn settings() -> Option<Vec<Declaration>> {
-        Some(Options::declared())
+        Some([Options::declared(), vec![Declaration::text("reference")]].concat())
     }
 
     fn check(job: &Job) -> Result<(), Failure> {
+        job.reference()?;
         Options::read(job).map(drop)
     }
 
     fn build(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
         let options = Options::read(job)?;
+        output.reference_of(job)?;
         let mut source = options.query.open()?;
         let columns = pick(&options.columns, source.columns(), &options.query.name)?;
         let (mut csv, width) = (Csv::new(&options, columns), source.columns().len());

@@ -20,10 +20,11 @@ struct FixedWidthBuilder;
 
 impl Builder for FixedWidthBuilder {
     fn settings() -> Option<Vec<Declaration>> {
-        Some(Options::declared())
+        Some([Options::declared(), vec![Declaration::text("reference")]].concat())
     }
 
     fn check(job: &Job) -> Result<(), Failure> {
+        job.reference()?;
         Options::read(job)?
             .columns
             .iter()
@@ -32,6 +33,7 @@ impl Builder for FixedWidthBuilder {
 
     fn build(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
         let options = Options::read(job)?;
+        output.reference_of(job)?;
         let rows = options.query.open()?;
         let columns = pick(&options.columns, rows.columns(), &options.query.name)?;
         let rows = write(Records::new(&options, columns)?, rows, Compression::None, output)?;

@@ -19,15 +19,17 @@ struct JsonLinesBuilder;
 
 impl Builder for JsonLinesBuilder {
     fn settings() -> Option<Vec<Declaration>> {
-        Some(Options::declared())
+        Some([Options::declared(), vec![Declaration::text("reference")]].concat())
     }
 
     fn check(job: &Job) -> Result<(), Failure> {
+        job.reference()?;
         Options::read(job).map(drop)
     }
 
     fn build(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
         let options = Options::read(job)?;
+        output.reference_of(job)?;
         let rows = options.query.open()?;
         let columns = pick(&options.columns, rows.columns(), &options.query.name)?;
         named_once(&columns)?;

@@ -36,7 +36,8 @@ impl<B: Builder> bindings::builder::Guest for BuilderExport<B> {
         report_panics();
         // A real job would have these.
         let names = job.setting_or("parameters", "").split(',');
-        let scope = names.map(|name| crate::Setting { name: name.trim().to_owned(), value: String::new() }).collect();
+        let named = names.map(|name| crate::Setting { name: name.trim().to_owned(), value: String::new() });
+        let scope = job.scope.iter().cloned().chain(named).collect();
         B::check(&Job { scope, ..job })
     }
 

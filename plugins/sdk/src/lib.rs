@@ -1,9 +1,10 @@
 //! For writing Waybill's partner plugins in Rust.
 //!
 //! A partner has two plugins: a [`Builder`] that makes the file from rows, and a [`Destination`] that speaks the partner's
-//! conventions. Each is a crate of type `cdylib` that depends on this one with the feature `builder` or `destination` (and
+//! conventions. It may have a third, which reads its answers: the module `answers` has an example. Each is a crate of type
+//! `cdylib` that depends on this one with the feature `builder`, `destination` or `answers` (and
 //! `default-features = false`), implements one trait and names the implementation in one macro. It is built for
-//! `wasm32-unknown-unknown` and imports nothing but the plugin interface, `wit/0.3.0/partner.wit`, whose comments say what each call
+//! `wasm32-unknown-unknown` and imports nothing but the plugin interface, `wit/0.4.0/partner.wit`, whose comments say what each call
 //! means, its units and its bounds.
 //!
 //! A plugin reports, the host decides: nothing that these functions return makes a delivery completed or failed by itself.
@@ -83,6 +84,14 @@ compile_error!(
      `builder` and `destination`, and build plugins of both kinds by separate calls of cargo, which unites the features of one call"
 );
 
+#[cfg(all(target_family = "wasm", feature = "answers", any(feature = "builder", feature = "destination")))]
+compile_error!(
+    "a reader of answers is a plugin of its own: depend on waybill-guest with default-features = false and only the feature \
+     `answers`, and build it by a separate call of cargo, which unites the features of one call"
+);
+
+#[cfg(feature = "answers")]
+pub mod answers;
 mod bindings;
 #[cfg(feature = "builder")]
 mod builder;
@@ -104,6 +113,8 @@ mod template;
 #[cfg(not(target_family = "wasm"))]
 pub mod testing;
 
+#[cfg(feature = "answers")]
+pub use answers::AnswerReader;
 #[cfg(feature = "builder")]
 pub use bindings::builder::Built;
 #[cfg(feature = "builder")]
@@ -132,6 +143,10 @@ pub use template::{Template, base_name, split_extension};
 #[doc(hidden)]
 pub mod export {
     //! What the export macros expand to.
+    #[cfg(feature = "answers")]
+    pub use crate::answers::reader::AnswersExport;
+    #[cfg(feature = "answers")]
+    pub use crate::bindings::answers;
     #[cfg(feature = "builder")]
     pub use crate::bindings::builder;
     #[cfg(feature = "destination")]
@@ -157,6 +172,15 @@ macro_rules! export_builder {
 macro_rules! export_destination {
     ($implementation:ident) => {
         $crate::export_world!(destination, DestinationExport, Destination, $implementation);
+    };
+}
+
+/// Exports a type that implements [`AnswerReader`] as this crate's plugin. Once a crate.
+#[cfg(feature = "answers")]
+#[macro_export]
+macro_rules! export_answers {
+    ($implementation:ident) => {
+        $crate::export_world!(answers, AnswersExport, AnswerReader, $implementation);
     };
 }
 

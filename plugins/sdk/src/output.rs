@@ -2,8 +2,8 @@
 
 use std::io;
 
-use crate::Failure;
 use crate::bindings::builder::waybill::partner::output::File;
+use crate::{Failure, Job};
 
 /// Bytes that go to the host in one call: larger calls are no faster.
 const CHUNK: usize = 64 * 1024;
@@ -11,11 +11,16 @@ const CHUNK: usize = 64 * 1024;
 /// Where [`Output`] takes its bytes. The host's file, or a test's.
 trait Sink {
     fn take(&self, bytes: &[u8]) -> Result<(), Failure>;
+    fn take_reference(&self, word: &str) -> Result<(), Failure>;
 }
 
 impl Sink for File {
     fn take(&self, bytes: &[u8]) -> Result<(), Failure> {
         self.write(bytes)
+    }
+
+    fn take_reference(&self, word: &str) -> Result<(), Failure> {
+        self.reference(word)
     }
 }
 
@@ -57,6 +62,17 @@ impl<'a> Output<'a> {
     pub fn append_at_once(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.hand_over()?;
         self.call(bytes)
+    }
+
+    /// Reports the word in the file that the partner quotes in its answers, such as a message id. It has at most 200 bytes,
+    /// and is stored and shown, so it must not be personal data. The last call counts.
+    pub fn reference(&mut self, word: &str) -> Result<(), Failure> {
+        self.sink.take_reference(word)
+    }
+
+    /// Reports [`Job::reference`], if that is set.
+    pub fn reference_of(&mut self, job: &Job) -> Result<(), Failure> {
+        job.reference()?.map_or(Ok(()), |word| self.reference(&word))
     }
 
     /// Hands what is left to the host.
@@ -120,6 +136,10 @@ mod tests {
                 return Err(Failure::Forbidden("the file would exceed its limit".into()));
             }
             self.chunks.borrow_mut().push(bytes.to_vec());
+            Ok(())
+        }
+
+        fn take_reference(&self, _: &str) -> Result<(), Failure> {
             Ok(())
         }
     }

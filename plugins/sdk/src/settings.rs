@@ -28,26 +28,17 @@ impl Job {
 
     /// The setting's value as another type, if it is set.
     pub fn parsed<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<T>, Failure> {
-        self.setting(name).map(|value| value.trim().parse().map_err(|error| wrong(name, value, error))).transpose()
+        parsed(&self.settings, name)
     }
 
     /// A setting that is one of some words, and what each means. The first is what an absent setting means.
     pub fn one_of<T: Copy>(&self, name: &str, words: &[(&str, T)]) -> Result<T, Failure> {
-        let value = self.setting(name).map(str::trim);
-        words
-            .iter()
-            .find(|(word, _)| value.is_none_or(|value| value.eq_ignore_ascii_case(word)))
-            .map(|(_, meaning)| *meaning)
-            .ok_or_else(|| {
-                let known: Vec<_> = words.iter().map(|(word, _)| *word).collect();
-                wrong(name, value.unwrap_or_default(), format_args!("use one of: {}", known.join(", ")))
-            })
+        one_of(&self.settings, name, words)
     }
 
     /// A setting that says yes or no.
     pub fn yes_or_no(&self, name: &str, default: bool) -> Result<bool, Failure> {
-        let words = [("yes", true), ("no", false), ("true", true), ("false", false)];
-        if self.setting(name).is_none() { Ok(default) } else { self.one_of(name, &words) }
+        yes_or_no(&self.settings, name, default)
     }
 
     /// The day of [`Job::local_time`]: `20260302`.
@@ -91,8 +82,29 @@ impl Job {
     }
 }
 
-fn value_of<'a>(settings: &'a [Setting], name: &str) -> Option<&'a str> {
+pub fn value_of<'a>(settings: &'a [Setting], name: &str) -> Option<&'a str> {
     settings.iter().find(|setting| setting.name == name).map(|setting| setting.value.as_str())
+}
+
+pub fn parsed<T: FromStr<Err: Display>>(settings: &[Setting], name: &str) -> Result<Option<T>, Failure> {
+    value_of(settings, name).map(|value| value.trim().parse().map_err(|error| wrong(name, value, error))).transpose()
+}
+
+pub fn one_of<T: Copy>(settings: &[Setting], name: &str, words: &[(&str, T)]) -> Result<T, Failure> {
+    let value = value_of(settings, name).map(str::trim);
+    words
+        .iter()
+        .find(|(word, _)| value.is_none_or(|value| value.eq_ignore_ascii_case(word)))
+        .map(|(_, meaning)| *meaning)
+        .ok_or_else(|| {
+            let known: Vec<_> = words.iter().map(|(word, _)| *word).collect();
+            wrong(name, value.unwrap_or_default(), format_args!("use one of: {}", known.join(", ")))
+        })
+}
+
+pub fn yes_or_no(settings: &[Setting], name: &str, default: bool) -> Result<bool, Failure> {
+    let words = [("yes", true), ("no", false), ("true", true), ("false", false)];
+    if value_of(settings, name).is_none() { Ok(default) } else { one_of(settings, name, &words) }
 }
 
 fn wrong(name: &str, value: &str, why: impl Display) -> Failure {

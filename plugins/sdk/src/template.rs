@@ -75,6 +75,15 @@ impl Template {
     }
 }
 
+impl Job {
+    /// The setting `reference`, with `{key}`, `{tenant}` and the placeholders of [`Template::parse_for`] filled in.
+    pub fn reference(&self) -> Result<Option<String>, Failure> {
+        let Some(text) = self.setting("reference").filter(|text| !text.is_empty()) else { return Ok(None) };
+        let template = Template::parse_for(self, "reference", text, &["key", "tenant"])?;
+        Ok(Some(template.fill(|name| if name == "key" { &self.delivery_key } else { &self.tenant })))
+    }
+}
+
 fn of_job(job: &Job, placeholder: &str, known: &[&str]) -> Option<Result<String, String>> {
     let (name, format) = placeholder.split_once(':').map_or((placeholder, None), |(name, format)| (name, Some(format)));
     match name {
@@ -122,7 +131,7 @@ pub fn split_extension(name: &str) -> (&str, &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::refusal;
+    use crate::testing::{job, refusal};
 
     const KNOWN: [&str; 2] = ["key", "date"];
 
@@ -132,6 +141,13 @@ mod tests {
         assert!(template.has("key") && !template.has("tenant"));
         let name = template.fill(|placeholder| if placeholder == "key" { "k-1" } else { "20260302" });
         assert_eq!(name, "20260302/contacts-k-1.csv");
+    }
+
+    #[test]
+    fn the_reference_is_filled_from_the_job() {
+        assert_eq!(job(&[]).reference(), Ok(None));
+        assert_eq!(job(&[("reference", "{date}-{key}")]).reference(), Ok(Some("20260302-k-1".into())));
+        assert!(refusal(job(&[("reference", "{serial}")]).reference()).contains("has no serial number"));
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! For the native tests of plugins.
 
+#[cfg(feature = "answers")]
+pub use crate::answers::testing::read_answer;
 use crate::{Failure, Job, Moment, Setting};
 
 /// A job with these settings, the delivery key `k-1`, and nothing else of interest.

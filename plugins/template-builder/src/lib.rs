@@ -28,6 +28,7 @@ mod number;
 mod operators;
 mod program;
 mod queries;
+mod reference;
 mod sorting;
 #[cfg(test)]
 mod tests;
@@ -41,6 +42,7 @@ use crate::escape::Format;
 use crate::lines::Lines;
 use crate::program::Program;
 use crate::queries::Queries;
+use crate::reference::Reference;
 
 const TEMPLATE: &str = "template";
 
@@ -48,7 +50,7 @@ struct TemplateBuilder;
 
 impl Builder for TemplateBuilder {
     fn settings() -> Option<Vec<Declaration>> {
-        let mut all = Vec::from(["query", "encoding", "replace", "separators"].map(Declaration::text));
+        let mut all = Vec::from(["query", "encoding", "replace", "separators", "reference"].map(Declaration::text));
         all.extend([
             Declaration::text(TEMPLATE).required(),
             Declaration::choice("format", &Format::NAMES).required(),
@@ -60,6 +62,7 @@ impl Builder for TemplateBuilder {
     }
 
     fn check(job: &Job) -> Result<(), Failure> {
+        job.reference()?;
         Spelling::read(job, charset(job)?)?;
         Lines::new(job, charset(job)?, &Format::read(job)?, std::io::sink())?;
         compile(&source(job)?).map(drop)
@@ -69,6 +72,7 @@ impl Builder for TemplateBuilder {
         let (format, source) = (Format::read(job)?, source(job)?);
         let queries = Queries::new(job, Spelling::read(job, charset(job)?)?, &format);
         let mut environment = environment(format.clone(), job.calendar());
+        let reference = Reference::add(&mut environment);
         let shared = queries.clone();
         environment
             .add_function("query", move |name: &str, parameters: Kwargs| shared.with_parameters(name, &parameters));
@@ -83,12 +87,16 @@ impl Builder for TemplateBuilder {
             part => job.extra.iter().find(|one| one.name == "part").and_then(|one| one.value.parse::<u32>().ok()).map_or(Value::UNDEFINED, Value::from),
             scope => Value::from_pairs(job.scope.iter().map(|entry| (entry.name.as_str(), entry.value.as_str()))),
         };
-        let mut lines = Lines::new(job, charset(job)?, &format, output)?;
+        let mut lines = Lines::new(job, charset(job)?, &format, &mut *output)?;
         let rendered = compile(&source)?.render(&environment, values, &mut lines);
         // A query that failed looks to the template like one that ended.
         let rows = queries.rows_read()?;
         rendered.map_err(|error| format!("line {} of the file: {}", lines.number(), described(&error)))?;
         lines.finish()?;
+        match reference.word() {
+            Some(word) => output.reference(word)?,
+            None => output.reference_of(job)?,
+        }
         Ok(Built { rows })
     }
 }

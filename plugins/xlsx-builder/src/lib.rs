@@ -28,15 +28,17 @@ struct XlsxBuilder;
 
 impl Builder for XlsxBuilder {
     fn settings() -> Option<Vec<Declaration>> {
-        Some(Options::declared())
+        Some([Options::declared(), vec![Declaration::text("reference")]].concat())
     }
 
     fn check(job: &Job) -> Result<(), Failure> {
+        job.reference()?;
         Options::read(job).map(drop)
     }
 
     fn build(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
         let options = Options::read(job)?;
+        output.reference_of(job)?;
         let mut source = options.query.open()?;
         let sheet = Sheet::new(&options, pick(&options.columns, source.columns(), &options.query.name)?)?;
         let mut workbook = Workbook::begin(&options.sheet, output)?;

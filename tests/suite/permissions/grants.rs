@@ -12,7 +12,8 @@ use Role::{Api, Corrector, Dispatcher, Reader, Reconciler, Recovery, Worker};
 use waybill_tests::SeededDatabase;
 
 /// They can only be read.
-const VIEWS: [&str; 9] = [
+const VIEWS: [&str; 10] = [
+    "answer_troubles",
     "awaited_statements",
     "concerns",
     "counters_running_out",
@@ -64,6 +65,14 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("row_entries", &[Api, Worker], ""),
     ("row_batches", BUT_DISPATCHER, ""),
     ("row_files", BUT_DISPATCHER, ""),
+    ("file_references", BUT_DISPATCHER, ""),
+    ("quotes", BUT_DISPATCHER, ""),
+    ("answer_folders", BUT_DISPATCHER, ""),
+    ("answers", BUT_DISPATCHER, ""),
+    ("job_answers", BUT_DISPATCHER, ""),
+    ("answer_troubles", BUT_DISPATCHER, ""),
+    ("answer_parts", &[Api], ""),
+    ("answer_rows", &[Api], ""),
     ("_sqlx_migrations", ALL, ""),
     ("hosts", ALL, ""),
     ("export_jobs", BUT_DISPATCHER, ""),
@@ -104,6 +113,12 @@ const INSERT: &[(&str, &[Role], &str)] = &[
     ("deliveries", &[Api], "upload_id not_after deadline"),
     ("small_exports", &[Worker], "job_id version size skip why"),
     ("row_files", &[Worker], "upload_id batch_id positions"),
+    ("file_references", &[Worker], "destination_id sha256 reference"),
+    (
+        "answers",
+        &[Worker],
+        "id tenant_id destination_id name listed_bytes listed_modified listed_at upload_id bytes sha256",
+    ),
     (
         "export_jobs",
         &[Api],
@@ -151,6 +166,8 @@ const INSERT: &[(&str, &[Role], &str)] = &[
 ];
 
 const UPDATE: &[(&str, &[Role], &str)] = &[
+    ("answers", &[Worker], "upload_id bytes sha256"),
+    ("answer_folders", &[Worker], "listed_at problem problem_since token expires_at"),
     ("uploads", &[Api, Worker], "chunks bytes sha256 review_at"),
     ("uploads", &[Api], "name folded_name named_at"),
     ("schedules", &[Api], "since last_occurrence known_system known_timeline"),

@@ -46,6 +46,7 @@ impl Operation for ReconcileJob {
             evidence: self.evidence,
         };
         let pending = jobs::prepare_decision(&context.pool, context.job(&self.job).await?, &request).await?;
+        pending.require_possible(self.outcome)?;
         let decision =
             Decision::of(&pending, jobs::reconciliation_consequence(&pending.record.job, self.outcome).to_owned());
         if self.dry_run {
@@ -112,6 +113,7 @@ impl Operation for CorrectJob {
             evidence: self.evidence,
         };
         let pending = jobs::prepare_decision(&context.pool, context.job(&self.job).await?, &request).await?;
+        pending.require_possible(self.to)?;
         let mut decision = Decision::of(&pending, jobs::correction_consequence(&pending.record.job, corrected));
         if self.dry_run {
             return Ok(decision.shown());

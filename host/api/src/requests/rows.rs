@@ -12,6 +12,7 @@ use waybill_operations::rows::{
 use waybill_operations::{OperationError, destinations, jobs, partners};
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
+use waybill_store::audit::{self, NewEntry};
 
 use super::fields::{Done, Words};
 use crate::operation::{Context, Operation, Result};
@@ -33,6 +34,10 @@ pub struct FindRow {
     pub destination: Option<String>,
     /// The query's name. By default all.
     pub query: Option<String>,
+    /// Leave out the reasons of a partner who has refused the row. Otherwise a caller with the role downloader gets them,
+    /// and that is in the audit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub without_reasons: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -51,10 +56,34 @@ impl Operation for FindRow {
             Some(typed) => Some(destinations::existing(&context.pool, context.tenant, typed).await?),
             None => None,
         };
-        let rows = rows::find(&context.pool, context.tenant, destination, self.query.as_deref(), &self.key).await?;
+        let mut rows = rows::find(&context.pool, context.tenant, destination, self.query.as_deref(), &self.key).await?;
+        let shows_reasons = !self.without_reasons && context.has_role(AccessRole::Downloader);
+        let mut seen = HashSet::new();
+        for event in rows.iter_mut().flat_map(|row| &mut row.history) {
+            event.partner_reason.take_if(|_| !shows_reasons);
+            seen.extend(event.job.filter(|_| event.partner_reason.is_some()));
+        }
+        for job in seen {
+            record_reading(context, job).await?;
+        }
         let sentences: Vec<_> = rows.iter().map(|row| row.sentence.as_str()).collect();
         Ok(Done::new("Found", sentences.join(" "), FoundRows { rows }))
     }
+}
+
+/// A partner's reason is content, so whoever sees it is in the audit of its job.
+async fn record_reading(context: &Context, job: Uuid) -> Result<()> {
+    let entry = NewEntry {
+        tenant: Some(context.tenant),
+        actor: context.by(),
+        action: FindRow::ROUTE.name,
+        target: job.to_string(),
+        reason: None,
+        origin: context.caller.origin.clone(),
+        request_id: context.caller.request_id.clone(),
+    };
+    audit::record(&context.pool, &entry, Some("Found")).await?;
+    Ok(())
 }
 
 /// Record the rows that a query returns now as sent, without sending them.
@@ -138,6 +167,9 @@ pub struct ReleaseRows {
     /// Release all rows of this job's file: its delivery key, its id, or the beginning of that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
+    /// With `job`: release only the rows that the partner has refused, in that file or in all files of its set.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub refused: bool,
     pub reason: Words,
     /// Only count the rows.
     #[serde(default)]
@@ -168,6 +200,7 @@ impl Operation for ReleaseRows {
             keys: &self.keys,
             key_file: self.key_file.as_deref(),
             job: job.map(|job| job.id),
+            only_refused: self.refused,
             decision: (!self.dry_run).then(|| (context.by(), self.reason.0)),
         };
         let released = rows::release(&context.pool, request).await?;

@@ -3,6 +3,7 @@
 //! No message about this document repeats a value, because someone may have pasted a secret into it.
 
 mod access;
+mod answers;
 pub(crate) mod calendar;
 mod check_digest;
 mod counting;
@@ -29,7 +30,7 @@ use waybill_source::{Database, Query, SourceError, check_query};
 
 use self::check_digest::canonical_digest;
 use self::version::{BundleFacts, DestinationVersion};
-use self::written::{Position, SigningKey, WrittenDestination, WrittenQuery};
+use self::written::{Position, PrivateKey, WrittenDestination, WrittenQuery};
 use crate::document::{Document, DocumentError};
 
 pub const FILE: &str = "destinations.toml";
@@ -52,7 +53,7 @@ pub struct DestinationEntry {
     pub unfiltered_queries: BTreeSet<String>,
     /// The time zone in which the queries run. Without one, they run in their database's own.
     pub time_zone: Option<String>,
-    pub signing_key: Option<SigningKey>,
+    pub signing_key: Option<PrivateKey>,
     /// Where the password of its ZIP archives is stored.
     pub zip_password: Option<waybill_remote::SecretRef>,
     pub digests: Digests,
@@ -184,6 +185,8 @@ fn destination(
     let expected_files = one.expected_files(at, calendar.as_ref())?;
     let keeping = one.rules.keeping().map_err(|(key, why)| at.fault(&["rules", key], why))?;
     let rows = row_keys::read(&one, shared.manifest, &mut rules, at)?;
+    let answers = answers::rules(&one, shared, &rows, rules.serial.is_some(), at)?;
+    let decryption_key = answers::decryption_key(&one, shared, at)?;
     let counting = one.rules.counting();
     let time_zone = one.time_zone.clone().map(String::from);
     let endpoint = endpoint::endpoint(&one, at, shared.directory)?;
@@ -240,7 +243,7 @@ fn destination(
     let digests = digests(shared, &one.name, one.tenant, &endpoint, &settings, &queries, local_time)
         .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
     Ok(DestinationEntry {
-        version: DestinationVersion { expected_files, calendar, keeping, counting, ..version },
+        version: DestinationVersion { expected_files, calendar, keeping, counting, answers, decryption_key, ..version },
         id: one.id,
         name: one.name,
         tenant: one.tenant,

@@ -29,6 +29,7 @@ fn read(text: &str) -> Result<Vec<DestinationEntry>, DocumentError> {
         builder: Sha256([1; 32]),
         member_builders: BTreeMap::new(),
         destination: Sha256([2; 32]),
+        reader: None,
         directory: Path::new("/partners/acme"),
     };
     parse(text, &shared)

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde_json::Value;
+use waybill_rules::answers::AnswerRules;
 use waybill_rules::calendar::DestinationCalendar;
 use waybill_rules::counting::Counting;
 use waybill_rules::expected::ExpectedFiles;
@@ -16,6 +17,7 @@ use waybill_rules::rows::{DELIVERED_UNTIL, RowRules};
 use waybill_source::Query;
 
 use crate::destinations::check_digest::canonical_digest;
+use crate::destinations::written::PrivateKey;
 use crate::manifest::Manifest;
 use crate::manifest::component_file::ComponentFile;
 
@@ -58,6 +60,11 @@ pub struct DestinationVersion {
     pub builders_digest: Option<String>,
     /// The names of the members, as `partner.toml` writes them.
     pub member_names: Vec<String>,
+    /// How its answers are fetched and tied, if the bundle has a reader.
+    pub answers: Option<AnswerRules>,
+    pub decryption_key: Option<PrivateKey>,
+    /// The digest of the reader, if that is a file of the bundle.
+    pub reader_digest: Option<String>,
 }
 
 /// What all destinations of a bundle share.
@@ -67,6 +74,8 @@ pub struct BundleFacts<'a> {
     pub spellings: Vec<String>,
     pub builder: Sha256,
     pub destination: Sha256,
+    /// The digest of the reader of answers, if there is one.
+    pub reader: Option<Sha256>,
     /// The digests of the members' builders that are not the bundle's own, by their files.
     pub member_builders: BTreeMap<String, Sha256>,
     /// Relative paths of secrets and addresses start here.
@@ -89,6 +98,7 @@ impl DestinationVersion {
         let mut partner = serde_json::to_value(manifest)?;
         if let Some(partner) = partner.as_object_mut() {
             partner.remove("sha256");
+            partner.insert("answers".to_owned(), serde_json::to_value(manifest.answers())?);
         }
         let mut values = BTreeMap::new();
         flatten("", &entry, &mut values);
@@ -103,6 +113,13 @@ impl DestinationVersion {
             ("destination component", &manifest.destination, shared.destination),
         ] {
             description.extend(file.builtin().is_none().then(|| (key.to_owned(), digest.to_string())));
+        }
+        let is_own_reader = manifest.answers().is_some_and(|answers| answers.reader.builtin().is_none());
+        let reader_digest = shared.reader.filter(|_| is_own_reader).map(|digest| digest.to_string());
+        description.extend(reader_digest.clone().map(|digest| ("reader component".to_owned(), digest)));
+        if let Some(keys) = manifest.answers().and_then(|answers| answers.public_keys.as_ref()) {
+            description
+                .insert("keys that sign answers".to_owned(), format!("(digest {:.12})", canonical_digest(keys)?));
         }
         let is_file =
             |name: &str| manifest.member_builders().iter().any(|one| one.file == name && one.builtin().is_none());
@@ -139,6 +156,9 @@ impl DestinationVersion {
             member_names: manifest.members().iter().map(|member| member.name.as_str().to_owned()).collect(),
             parameters: from_scope(parameters),
             description,
+            answers: None,
+            decryption_key: None,
+            reader_digest,
             expected_files: None,
             calendar: None,
             keeping: KeepingRules::default(),
@@ -217,6 +237,7 @@ fn shown(key: &str, value: &Value, destination: Option<&Value>) -> serde_json::R
     let may_be_secret = match key.split('.').collect::<Vec<_>>()[..] {
         ["settings", ..]
         | ["partner", "toml", "options", ..]
+        | ["partner", "toml", "answers", "options", ..]
         | ["partner", "toml", "builder", "members"]
         | ["schedule", _, "scope", ..]
         | ["queries", .., "sql" | "url"] => true,

@@ -36,6 +36,10 @@ pub(crate) struct WrittenDestination {
     pub signing_key_env: Option<String>,
     pub signing_passphrase_file: Option<PathBuf>,
     pub signing_passphrase_env: Option<String>,
+    pub decryption_key_file: Option<PathBuf>,
+    pub decryption_key_env: Option<String>,
+    pub decryption_passphrase_file: Option<PathBuf>,
+    pub decryption_passphrase_env: Option<String>,
     pub zip_password_file: Option<PathBuf>,
     pub zip_password_env: Option<String>,
     // The endpoint's keys are not a flattened struct, because serde would then accept unknown keys.
@@ -150,9 +154,9 @@ impl Position<'_> {
     }
 }
 
-/// Where the operator's OpenPGP key for signing is stored.
+/// Where an OpenPGP key of the operator is stored, for signing or for decrypting.
 #[derive(Debug, Clone)]
-pub struct SigningKey {
+pub struct PrivateKey {
     pub key: SecretRef,
     pub passphrase: Option<SecretRef>,
 }
@@ -221,7 +225,7 @@ impl WrittenDestination {
         }
     }
 
-    pub fn signing(&self, at: &Position<'_>, bundle: &Path) -> Result<Option<SigningKey>, DocumentError> {
+    pub fn signing(&self, at: &Position<'_>, bundle: &Path) -> Result<Option<PrivateKey>, DocumentError> {
         let key = at.secret(
             "signing_key",
             self.signing_key_file.as_ref().map(|file| SecretRef::KeyFile(bundle.join(file))),
@@ -236,7 +240,7 @@ impl WrittenDestination {
         if key.is_none() && passphrase.is_some() {
             return Err(at.fault(&[], "there is a passphrase for signing, but no signing_key_file or signing_key_env"));
         }
-        Ok(key.map(|key| SigningKey { key, passphrase }))
+        Ok(key.map(|key| PrivateKey { key, passphrase }))
     }
 
     /// The files that the destination expects, in its own time zone unless they name another.

@@ -1,5 +1,6 @@
 //! Where a bundle's component comes from: a file beside the manifest, or the program itself.
 
+pub(crate) mod answers;
 pub(crate) mod member;
 
 use serde::{Deserialize, Serialize};
@@ -7,7 +8,7 @@ use waybill_builtins::Builtin;
 use waybill_rules::job::facts::Sha256;
 
 use crate::document::{Document, DocumentError};
-use crate::part::Part;
+use crate::world::World;
 
 /// The prefix that marks a built-in plugin's name in place of a file name.
 const BUILTIN: &str = "builtin:";
@@ -21,11 +22,18 @@ pub struct ComponentFile {
     /// Only the manifest's builder has any. They are kept here because the fields of `Manifest` are released.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) members: Vec<member::Member>,
+    /// Only the manifest's destination plugin may have them, for the same reason.
+    #[serde(skip)]
+    pub(crate) answers: Option<Box<answers::AnswerTerms>>,
+    /// A built-in reader may have the name of a built-in builder.
+    #[serde(skip)]
+    pub(crate) is_reader: bool,
 }
 
 impl ComponentFile {
     pub fn builtin(&self) -> Option<&'static Builtin> {
-        waybill_builtins::find(self.file.strip_prefix(BUILTIN)?)
+        let name = self.file.strip_prefix(BUILTIN)?;
+        if self.is_reader { waybill_builtins::find_reader(name) } else { waybill_builtins::find(name) }
     }
 }
 
@@ -50,13 +58,13 @@ impl WrittenBuilder {
     /// Returns the component and the value of `reads_all`. `table` is the path of its table.
     pub fn check(self, table: &[&str], document: &Document<'_>) -> Result<(ComponentFile, bool), DocumentError> {
         let Self { builtin, file, sha256, reads_all } = self;
-        let component = WrittenComponent { builtin, file, sha256 }.check(Part::Builder, table, document)?;
+        let component = WrittenComponent { builtin, file, sha256 }.check(World::Builder, table, document)?;
         Ok((component, reads_all.unwrap_or(true)))
     }
 }
 
 impl WrittenComponent {
-    pub fn check(self, part: Part, table: &[&str], document: &Document<'_>) -> Result<ComponentFile, DocumentError> {
+    pub fn check(self, part: World, table: &[&str], document: &Document<'_>) -> Result<ComponentFile, DocumentError> {
         let fault = |key: &str, what: &str| Err(document.fault(&[table, &[key]].concat(), what));
         let file = match (self.builtin, self.file) {
             (Some(_), Some(_)) => return fault("file", "there are two plugins: keep either `builtin` or `file`"),
@@ -72,7 +80,11 @@ impl WrittenComponent {
                 if !known.contains(&name.as_str()) {
                     return fault(
                         "builtin",
-                        &format!("there is no built-in {part} {name:?}; this program has: {}", known.join(", ")),
+                        &format!(
+                            "there is no built-in {} {name:?}; this program has: {}",
+                            part.noun(),
+                            known.join(", ")
+                        ),
                     );
                 }
                 format!("{BUILTIN}{name}")
@@ -92,6 +104,12 @@ impl WrittenComponent {
             }
             (None, Some(file)) => file,
         };
-        Ok(ComponentFile { file, sha256: self.sha256, members: Vec::new() })
+        Ok(ComponentFile {
+            file,
+            sha256: self.sha256,
+            members: Vec::new(),
+            answers: None,
+            is_reader: part == World::Answers,
+        })
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! An unknown key is a fault, because a misspelt contract term or limit would otherwise be ignored silently.
 
+mod acknowledgment;
+mod answer_names;
 pub(crate) mod component_file;
 pub(crate) mod limits;
 pub(crate) mod member_names;
@@ -13,20 +15,20 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use sha2::Digest as _;
-use waybill_rules::job::answers::name_ties_the_key;
 use waybill_rules::job::contract::{Acknowledgment, Contract};
 use waybill_rules::job::delivery_key::KeyPattern;
-use waybill_rules::job::expression::{compile, why_unusable};
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::names::{NamePattern, Parts};
 use waybill_rules::job::portable_name;
 
 use crate::document::{Document, DocumentError};
+use crate::manifest::component_file::answers::WrittenAnswers;
 use crate::manifest::component_file::member::{self, WrittenMember};
 use crate::manifest::component_file::{ComponentFile, WrittenBuilder, WrittenComponent};
 use crate::manifest::limits::{Limits, RANGES};
 use crate::manifest::patterns::{Final, overlap};
 use crate::part::Part;
+use crate::world::World;
 
 pub const FILE: &str = "partner.toml";
 
@@ -88,10 +90,12 @@ struct Written {
     _files: BTreeMap<String, String>,
     #[serde(default)]
     member: Vec<WrittenMember>,
+    answers: Option<WrittenAnswers>,
 }
 
 /// The tables that may occur only once, each with a hint for the message if it is repeated.
-const ONE_TABLE: [(&[&str], &str); 7] = [
+const ONE_TABLE: [(&[&str], &str); 8] = [
+    (&["answers"], ""),
     (&["builder"], ""),
     (&["destination"], "; servers and accounts are in destinations.toml"),
     (&["names"], ""),
@@ -125,13 +129,15 @@ impl Manifest {
         if let Some(first) = members.iter().find_map(|one| one.data()).filter(|_| !document.has(&["builder"])) {
             builder = first.builder.clone();
         }
+        let mut destination = written.destination.check(World::Destination, &["destination"], &document)?;
+        destination.answers = written.answers.map(|answers| answers.check(&document)).transpose()?.map(Box::new);
         let manifest = Self {
             partner: written.partner,
             revision: written.revision,
             part: written.part,
             builder: ComponentFile { members, ..builder },
             reads_all,
-            destination: written.destination.check(Part::Destination, &["destination"], &document)?,
+            destination,
             contract: written.contract,
             names: written.names,
             limits: written.limits,
@@ -239,6 +245,8 @@ impl Manifest {
     fn check_against_final(&self, document: &Document<'_>) -> Result<(), DocumentError> {
         self.check_temporary(document)?;
         self.check_auxiliary(document)?;
+        self.check_answer_names(document)?;
+        self.check_trigger_receipts(document)?;
         self.check_acknowledgment(document)
     }
 
@@ -338,118 +346,6 @@ impl Manifest {
             ));
         }
         Ok(())
-    }
-
-    fn check_acknowledgment(&self, document: &Document<'_>) -> Result<(), DocumentError> {
-        let Some(acknowledgment) = &self.contract.acknowledgment else { return Ok(()) };
-        let fault = |key, what: String| Err(document.fault(&["contract", "acknowledgment", key], what));
-        let names: Vec<_> = acknowledgment.names().collect();
-        let (final_name, temporary) = (&self.names.final_name, &self.names.temporary);
-        for (index, (key, name)) in names.iter().enumerate() {
-            if overlap(name, final_name, final_name, Final::Any) || overlap(name, temporary, final_name, Final::Any) {
-                return fault(
-                    key,
-                    format!("the acknowledgment's name {name} could be a file that the host sends; make them differ"),
-                );
-            }
-            let others = names.iter().take(index);
-            let same = |(_, other): &&(&str, &NamePattern)| overlap(name, other, final_name, Final::ThisOne);
-            if let Some((other, pattern)) = others.clone().find(same) {
-                return fault(
-                    key,
-                    format!(
-                        "a file could match both this name and `{other}` ({pattern}), which mean different things; make them differ"
-                    ),
-                );
-            }
-            if *key != "name" && !name.names_the_attempt() && !self.identifies_key(name, self.contract.names_reused) {
-                return fault(key, format!("such a file cannot be matched to a delivery: {}", self.naming_advice()));
-            }
-        }
-        let expressions = [
-            ("accept", acknowledgment.accept.as_ref()),
-            ("refuse", acknowledgment.refuse.as_ref()),
-            ("duplicate", acknowledgment.duplicate.as_ref()),
-        ];
-        let agreed = expressions.iter().any(|(_, expression)| expression.is_some());
-        match (&acknowledgment.name, agreed) {
-            (Some(_), false) => {
-                return fault(
-                    "name",
-                    "it is not defined what such a file means: add `accept`, a regular expression for its content; or, if the file's existence is the answer, use `accept_name` or `refuse_name` instead of `name`".to_owned(),
-                );
-            }
-            (None, true) => {
-                return fault(
-                    "",
-                    "`name` is missing: it is the file whose content the expressions are matched against; add it"
-                        .to_owned(),
-                );
-            }
-            (None, false) if names.is_empty() => {
-                return fault(
-                    "",
-                    "it is not defined how the partner answers: set `name` and `accept` for a file whose content is read, or `accept_name` and `refuse_name` for files whose existence is the answer".to_owned(),
-                );
-            }
-            (Some(_), true) | (None, false) => {}
-        }
-        let identifies_key =
-            |reused| acknowledgment.name.as_ref().is_some_and(|name| self.identifies_key(name, reused));
-        let (tied, names_our_file) = (identifies_key(self.contract.names_reused), identifies_key(false));
-        let names_the_attempt = acknowledgment.name.as_ref().is_some_and(NamePattern::names_the_attempt);
-        for (key, expression) in expressions {
-            let Some(expression) = expression else { continue };
-            let compiled = match compile(expression) {
-                Ok(compiled) => compiled,
-                Err(error) => return fault(key, why_unusable(&error)),
-            };
-            if compiled.is_match(b"") {
-                return fault(
-                    key,
-                    "this expression matches an empty file, so it proves nothing; make it match what the partner writes, or, if the file's existence is the answer, use `accept_name` or `refuse_name`".to_owned(),
-                );
-            }
-            if let Some(unknown) =
-                compiled.capture_names().flatten().find(|name| !["key", "attempt", "sha256", "reason"].contains(name))
-            {
-                return fault(
-                    key,
-                    format!(
-                        "unknown group {unknown:?}; an expression can capture `key`, `attempt`, `sha256` and `reason`"
-                    ),
-                );
-            }
-            let captures = |group: &str| compiled.capture_names().flatten().any(|name| name == group);
-            // Among the deliveries that share a reused name, the attempt or the checksum tells which one is meant.
-            let tells_which = names_the_attempt || captures("attempt") || captures("sha256");
-            if !(tied || captures("key") || (names_our_file && tells_which)) {
-                let how = self.naming_advice();
-                return fault(
-                    key,
-                    format!(
-                        "such an acknowledgment cannot be matched to a delivery: {how}; or capture `(?<key>…)` here"
-                    ),
-                );
-            }
-        }
-        Ok(())
-    }
-
-    /// True if a name that matches this pattern identifies exactly one delivery key.
-    fn identifies_key(&self, name: &NamePattern, names_reused: bool) -> bool {
-        let sample = Parts { key: "the-key", attempt: "the-attempt", ..Parts::default() };
-        let final_name = self.names.final_name.example(sample);
-        let parts = Parts { final_name: &final_name, ..sample };
-        name_ties_the_key(name, &name.example(parts), names_reused, parts)
-    }
-
-    const fn naming_advice(&self) -> &'static str {
-        if self.contract.names_reused {
-            "under `names_reused` the final name is that of many deliveries, so the partner must put {key} into the answer's name, without a `*` right next to it"
-        } else {
-            "add {key} or {final} to its name, without a `*` right next to it, which could match part of a longer key"
-        }
     }
 }
 

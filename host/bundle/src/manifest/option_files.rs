@@ -38,6 +38,18 @@ pub fn parse_with_files(directory: &Path, text: &str) -> Result<(Manifest, Vec<S
             }
         }
     }
+    if let Some(answers) = &mut manifest.destination.answers
+        && let Some(file) = &answers.signed_by
+    {
+        match read(directory, file) {
+            Ok(keys) => contents.extend(["\0", answers.public_keys.insert(keys)]),
+            Err(why) => {
+                return Err(
+                    Document::parse(FILE, text, true)?.fault(&["answers", "signed_by"], format!("{file} {why}"))
+                );
+            }
+        }
+    }
     let digest = |text: &str| Sha256(sha2::Sha256::digest([text, &contents].concat()).into());
     manifest.sha256 = digest(text);
     Ok((manifest, vec![digest(&plain).to_string(), digest(&plain.replace('\n', "\r\n")).to_string()]))
@@ -45,7 +57,9 @@ pub fn parse_with_files(directory: &Path, text: &str) -> Result<(Manifest, Vec<S
 
 /// The files that a host may read for this manifest. A manifest that cannot be read has none.
 pub fn option_file_names(text: &str) -> Vec<String> {
-    named(text).into_iter().map(|one| one.file).filter(|name| is_allowed(name)).collect()
+    let all = text.parse::<toml::Table>().unwrap_or_default();
+    let signed_by = all.get("answers").and_then(|answers| answers.get("signed_by")?.as_str()).map(str::to_owned);
+    named(text).into_iter().map(|one| one.file).chain(signed_by).filter(|name| is_allowed(name)).collect()
 }
 
 /// An option whose value is in a file.

@@ -4,6 +4,7 @@
 //! temporary file for a delivery. A placeholder equals only itself, and `*` matches any characters but `/`. Case is
 //! ignored, because some servers ignore it.
 
+use waybill_rules::answers::AnswerPattern;
 use waybill_rules::job::names::{NamePattern, fold_name};
 
 /// What `{final}` stands for if the final name's own pattern has a `*`.
@@ -27,6 +28,16 @@ pub(crate) fn overlap(left: &NamePattern, right: &NamePattern, final_pattern: &N
     meet(&left, &right)
 }
 
+/// True if a name of ours could match the pattern of the partner's answers, whose placeholder matches any text.
+pub(crate) fn could_be_answer(answers: &AnswerPattern, ours: &NamePattern, final_pattern: &NamePattern) -> bool {
+    let text = answers.as_str();
+    let around = text.split_once('{').zip(text.split_once('}'));
+    let with_star = around.map_or_else(|| text.to_owned(), |((before, _), (_, after))| format!("{before}*{after}"));
+    let answers: Vec<char> = fold_name(&with_star).chars().collect();
+    let ours: Vec<char> = expand(ours, final_pattern, Final::Any).chars().collect();
+    meet(&answers, &ours)
+}
+
 fn expand(pattern: &NamePattern, final_pattern: &NamePattern, reads: Final) -> String {
     let mut final_text = final_pattern.to_string();
     if reads == Final::ThisOne {
@@ -44,6 +55,7 @@ fn expand(pattern: &NamePattern, final_pattern: &NamePattern, reads: Final) -> S
         .replace("{final.extension}", extension)
         .replace("{final.name}", final_text.get(folder..).unwrap_or(""))
         .replace("{final.name.stem}", stem.get(folder..).unwrap_or(""))
+        .replace("{serial}", "*")
         .replace("{final}", &final_text)
         .replace("{key}", KEY.encode_utf8(&mut [0; 4]))
         .replace("{attempt}", ATTEMPT.encode_utf8(&mut [0; 4]));

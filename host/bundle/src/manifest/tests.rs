@@ -180,6 +180,49 @@ fn each_semantic_fault_is_told_with_its_line_and_fix() {
 }
 
 #[test]
+fn an_acknowledgment_may_quote_whatever_can_differ_between_deliveries() {
+    let acknowledgment = |terms: &str| format!("acknowledgment = {{ {terms}, period_seconds = 60 }}");
+    let trigger = |terms: &str| format!("auxiliary = [{{ name = '{{final}}.done', {terms} }}]");
+    for (final_name, terms, is_sound) in [
+        ("in/A_*.json", acknowledgment("accept_name = '{final.stem}.ok'"), true),
+        ("in/A_*.json", acknowledgment("name = 'out/{final.name}.txt', accept = 'OK'"), true),
+        ("in/A_*.json", acknowledgment("refuse_name = 'out/R{serial}.err'"), true),
+        (
+            "in/A_*.json",
+            acknowledgment("name = 'out/*', accept = 'OK (?<stem>.+)', refuse = 'NO (?<reference>.+)'"),
+            true,
+        ),
+        ("in/A_*.json", acknowledgment("accept_name = 'out/{final.name}*'"), false),
+        ("in/A_*.json", acknowledgment("accept_name = 'in/A_{serial}.json'"), false),
+        ("{key}/a.csv", acknowledgment("accept_name = '{final.name}.ok'"), false),
+        ("in/data.*", acknowledgment("accept_name = 'out/{final.name.stem}.ok'"), false),
+        ("a.csv", format!("names_reused = true\n{}", acknowledgment("accept_name = '{final.stem}.ok'")), false),
+        (
+            "a.csv",
+            format!("names_reused = true\n{}", acknowledgment("name = '*.txt', accept = 'OK (?<name>.+)'")),
+            false,
+        ),
+        (
+            "a.csv",
+            format!("names_reused = true\n{}", acknowledgment("name = '*.txt', accept = 'OK (?<serial>.+)'")),
+            true,
+        ),
+        ("{key}.csv", trigger("trigger = true, removed_within_seconds = 60"), true),
+        ("{key}.csv", trigger("removed_within_seconds = 60"), false),
+        ("{key}.csv", trigger("trigger = true, removed_within_seconds = 0"), false),
+        (
+            "{key}.csv",
+            format!("listing_hidden = true\n{}", trigger("trigger = true, removed_within_seconds = 60")),
+            false,
+        ),
+    ] {
+        let parsed =
+            Manifest::parse(&with(&format!("[contract]\n{terms}\n")).replace("contacts-{key}.csv", final_name));
+        assert_eq!(parsed.is_ok(), is_sound, "{final_name} {terms}: {:?}", parsed.err());
+    }
+}
+
+#[test]
 fn del_10_an_expression_that_the_manifest_accepts_can_be_used_at_each_look() {
     for accept in [r"(?P<sha256>\w{64})", r"^OK (?<key>\w{1,64}) (?<sha256>\w{64})$"] {
         let answered =

@@ -106,11 +106,15 @@ fn problem(visit: &Visit<'_>, one: &Problem) -> Markup {
 
 fn concern(visit: &Visit<'_>, one: &Concern) -> Markup {
     let (_, name, meaning) = CONCERNS.into_iter().find(|(kind, ..)| *kind == one.kind).unwrap_or_default();
+    let page = match one.answer {
+        Some(answer) => format!("/answers/{answer}?tenant={}", one.tenant),
+        None => page_of(one.tenant, one.destination, one.job),
+    };
     html! {
         li {
             span.badge.warn { (name) }
             div {
-                a href=(page_of(one.tenant, one.destination, one.job)) { (one.subject) }
+                a href=(page) { (one.subject) }
                 @if one.subject != one.destination_name { " for " (one.destination_name) } (of_tenant(visit, one.tenant))
                 small { @if let Some(why) = &one.why { (prose(visit, &bounded(&sentence(why), 300))) } @else { (meaning) } }
             }

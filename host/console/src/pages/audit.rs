@@ -109,6 +109,8 @@ fn action_in_words(name: &str) -> String {
         ("job", "download") => "download the kept file".to_owned(),
         ("job", "preview") => "preview the kept file".to_owned(),
         ("job", "remove_file") => "remove the kept file".to_owned(),
+        ("job", "refused_rows") => "see the refused rows".to_owned(),
+        ("row", "find") => "see why a row was refused".to_owned(),
         ("destination", "pause") => "disable destination".to_owned(),
         (_, verb) if verb.contains('_') => verb.replace('_', " "),
         (subject, verb) => format!("{verb} {subject}"),
@@ -124,7 +126,7 @@ pub(super) fn outcome(code: Option<&str>) -> Cell {
 }
 
 fn target(entry: &AuditEntry) -> Cell {
-    let section = if entry.action.starts_with("job.") { "jobs" } else { "partners" };
+    let section = if entry.action.starts_with("job.") || entry.action == "row.find" { "jobs" } else { "partners" };
     match entry.target_name.as_ref().zip(entry.tenant) {
         Some((name, tenant)) => Cell::link(name, &format!("/{section}/{}?tenant={tenant}", entry.target)),
         None => Cell::name(if ["none", "all"].contains(&entry.target.as_str()) { "" } else { &entry.target }),

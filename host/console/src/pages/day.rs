@@ -127,6 +127,7 @@ fn table(visit: &Visit<'_>, day: &Day) -> Table {
         let state = html! {
             (state_badge(file.state))
             @if let Some(why) = file.why.as_ref().filter(|_| file.state != FileState::Planned) { small { (prose(visit, why)) } }
+            @if let Some(standing) = file.standing.as_ref().filter(|_| file.state == FileState::Delivered) { small { (standing.summary) } }
             @if let Some(problem) = file.problem.filter(|_| file.state == FileState::Missing) { (attention::dismiss(problem).button(visit)) }
         };
         [
@@ -172,10 +173,11 @@ fn download(visit: &Visit<'_>, files: &[DueFile]) -> Table {
             Cell::time(visit, file.delivered_at),
             Cell::number(file.rows),
             text(&file.why),
+            Cell::text(file.standing.as_ref().map_or("", |standing| &standing.summary)),
         ]
     };
     Table::new(
-        ["Due", "Destination", "Delivery key", "File", "State", "Delivered", "Rows", "Reason"],
+        ["Due", "Destination", "Delivery key", "File", "State", "Delivered", "Rows", "Reason", "Answer"],
         files.iter().map(row),
     )
 }

@@ -10,7 +10,7 @@ use waybill_operations::words::without_commands;
 use waybill_rules::zone::Zone;
 
 use super::job_actions::{self, Actions};
-use super::{audit, evidence, kept_files, receipt};
+use super::{answers, audit, evidence, kept_files, receipt};
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
 use crate::widgets::table::{Cell, Table};
@@ -29,6 +29,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     )?;
     let destinations = if job.status == "Queued" { visit.ask(ListDestinations {}).await? } else { Vec::new() };
     let actions = Actions { visit, job, story: &story, destinations: &destinations };
+    let answers = answers::of_job(visit, job).await?;
     let zone = destination.zone();
     let is_replaced = job.status == "Failed" && story.delivery.state == DeliveryState::Delivered;
     let body = html! {
@@ -38,6 +39,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                 span.faint { "to " a href=(visit.destination_link(job.destination)) { (destination.summary.name) } }
             }
             (verdict(visit, &story, &actions))
+            (answers)
             (kept_files::card(visit, job, &actions.resend()))
             div.columns.wide-first {
                 div.stack {

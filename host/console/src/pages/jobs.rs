@@ -8,6 +8,7 @@ use waybill_api::requests::fields::Words;
 use waybill_api::requests::job_reads::ListJobs;
 use waybill_operations::OperationError;
 use waybill_operations::destinations::DestinationSummary;
+use waybill_operations::explain::PartnerAnswer;
 use waybill_operations::jobs::{JobSummary, search};
 use waybill_operations::words::bounded;
 
@@ -178,7 +179,8 @@ fn download(visit: &Visit<'_>, jobs: &[JobSummary]) -> Table {
 
 /// What a person should know before relying on the job's state.
 fn remark(job: &JobSummary) -> Option<String> {
-    let answer = job.answer.as_ref().map(|answer| format!("Partner: {}", answer.in_few_words()));
+    let answer = job.result().map(str::to_owned).or(job.answer.as_ref().map(PartnerAnswer::in_few_words));
+    let answer = answer.map(|words| format!("Partner: {words}"));
     job.alert.clone().or(answer).or(job.awaits_standing_order.then(|| "It awaits a standing order.".to_owned()))
 }
 

@@ -1,5 +1,6 @@
 //! Which page an address stands for.
 
+mod answers;
 mod attention;
 mod audit;
 mod charts;
@@ -29,11 +30,14 @@ use crate::layout::{Page, framed};
 use crate::visit::{Result, Visit};
 use crate::widgets::text::refusal;
 
-pub const PATHS: [&str; 11] = [
+pub const PATHS: [&str; 14] = [
     "/",
     "/jobs",
     "/jobs/{job}",
     "/jobs/{job}/receipt",
+    "/jobs/{job}/refused-rows",
+    "/answers",
+    "/answers/{answer}",
     "/new",
     "/partners",
     "/partners/{destination}",
@@ -93,6 +97,9 @@ fn find<'a>(visit: &'a Visit<'a>, path: &'a str) -> BoxFuture<'a, Result<Page>> 
         ["jobs", "cancel"] => jobs::cancel(visit).boxed(),
         ["jobs", job] => job::page(visit, job).boxed(),
         ["jobs", job, "receipt"] => receipt::page(visit, job).boxed(),
+        ["jobs", job, "refused-rows"] => answers::refused_rows(visit, job).boxed(),
+        ["answers"] => answers::list(visit).boxed(),
+        ["answers", answer] => answers::page(visit, answer).boxed(),
         ["new"] => new_job::page(visit).boxed(),
         ["partners", destination] => partner::page(visit, destination).boxed(),
         _ => async { Err(OperationError::not_found("NotFound", Message::new("There is no page at this address."))) }

@@ -53,6 +53,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     let last_days = visit.ask(ShowLastDays { destination: Some(id.clone()), time_zone }).await?;
     let needs = attention::files_of(visit.ask(ShowAttention {}).await?, summary.destination);
     let runs = actions::run_now_buttons(visit, &profile, &schedules).await?;
+    let answers = super::answers::of_destination(visit, &profile).await?;
     let body = html! {
         div #partner.stack data-live {
             div.heading {
@@ -68,6 +69,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                 (super::jobs::table(visit, &jobs, std::slice::from_ref(summary)).markup("No jobs yet."))
                 @if !jobs.is_empty() { a href=(visit.search_link(&format!("destination:\"{}\"", summary.name))) { "All its jobs" } }
             }))
+            (answers)
             div.columns {
                 div.stack {
                     (card("File", &file(&profile, setup.as_ref(), visit)))

@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use serde_json::json;
+use uuid::Uuid;
 use waybill_api::requests::rows::{ConfirmRows, FindRow, ReleaseRows, SkipRows};
 use waybill_operations::OperationError;
 use waybill_operations::destination_profile::DestinationProfile;
@@ -17,7 +18,7 @@ pub(super) async fn found(visit: &Visit<'_>, search: &str) -> Result<Markup> {
     let parts: Vec<_> = search.split([' ', ',']).filter(|part| !part.is_empty()).map(str::to_owned).collect();
     let mut rows = Vec::new();
     for key in [(!search.is_empty()).then_some(whole), (parts.len() > 1).then_some(parts)].into_iter().flatten() {
-        match visit.ask(FindRow { key, destination: None, query: None }).await {
+        match visit.ask(FindRow { key, destination: None, query: None, without_reasons: true }).await {
             Ok(found) => rows.extend(found.about.rows),
             Err(OperationError::Refused(_)) => {}
             Err(error) => return Err(error),
@@ -40,15 +41,13 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
     let query = html! { @if profile.keyed_queries.len() > 1 {
         label { "Query" select name="query" { @for name in profile.keyed_queries.keys() { option value=(name) { (name) } } } }
     } };
-    let dry_run =
-        html! { label.check { input type="checkbox" name="dry_run" checked; "Dry run: only count the rows" } };
     let skip = Form::new::<SkipRows>("Skip rows", known())
         .means("The rows that the query returns now are recorded as sent, and nothing is sent.")
         .with(query.clone())
         .with(lines("key_file", "Keys", "Only these rows. One key a line, with commas between its columns."))
         .with(lines("scope", "Parameters", "One name=value a line. By default those of the next scheduled run."))
         .reason()
-        .with(dry_run.clone());
+        .with(dry_run());
     let release = Form::new::<ReleaseRows>("Release rows", known())
         .means("They leave again with the next file, if the query still returns them.")
         .with(query)
@@ -60,7 +59,7 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
             "In place of keys: the delivery key or id of the job whose file has the rows.",
         ))
         .reason()
-        .with(dry_run);
+        .with(dry_run());
     let confirm = Form::new::<ConfirmRows>("Confirm the record", known())
         .means(
             "You state that the record lacks no row that has left. Every row that it lacks leaves with the next file.",
@@ -82,6 +81,16 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
         }
     };
     html! { @if !profile.keyed_queries.is_empty() { (card("Record of rows", &body)) } }
+}
+
+/// The form that releases the rows of a job which the partner has refused.
+pub(super) fn release_refused(destination: Uuid, job: Uuid) -> Form {
+    let known = json!({ "destination": destination, "job": job, "refused": true });
+    Form::new::<ReleaseRows>("Release the refused rows", known).reason().with(dry_run())
+}
+
+fn dry_run() -> Markup {
+    html! { label.check { input type="checkbox" name="dry_run" checked; "Dry run: only count the rows" } }
 }
 
 fn lines(name: &str, label: &str, hint: &str) -> Markup {

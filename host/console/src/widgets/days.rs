@@ -9,7 +9,7 @@ use crate::visit::Visit;
 pub const fn tone_of_state(state: FileState) -> &'static str {
     match state {
         FileState::Contradicted | FileState::Failed | FileState::Rejected | FileState::Missing => "bad",
-        FileState::Unknown | FileState::Overdue | FileState::Replacing => "warn",
+        FileState::RowsRefused | FileState::Unknown | FileState::Overdue | FileState::Replacing => "warn",
         FileState::Sending | FileState::Waiting => "busy",
         FileState::Delivered => "good",
         FileState::Planned | FileState::NothingToSend | FileState::Dismissed | FileState::Canceled => "idle",

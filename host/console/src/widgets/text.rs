@@ -121,6 +121,7 @@ pub fn place_of(visit: &Visit<'_>, action: &Action) -> (String, &'static str) {
         | Action::ReleaseTurn(job)
         | Action::Adopt(job)
         | Action::Resend(job)
+        | Action::ReleaseRefusedRows { job, .. }
         | Action::StartNow { job, .. }
         | Action::Edit { job, .. }
         | Action::Reconcile { job, .. }

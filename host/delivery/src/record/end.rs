@@ -109,7 +109,7 @@ impl JobRecord {
                 (DeliveryOutcome::Failed(FailureReason::OriginalDelivered), serde_json::json!({ "because": cause }))
             }
         };
-        let acknowledgment_within = self.contract.acknowledgment.as_ref().map(|acknowledgment| acknowledgment.period);
+        let acknowledgment_within = self.contract.acknowledgment_period();
         // A period of zero schedules one look, which removes the temporary file if this worker cannot.
         let clean_up = self.contract.may_remove_temporaries
             && self.leftover.load(Ordering::SeqCst)

@@ -8,7 +8,7 @@ use waybill_store::Timestamp;
 use waybill_store::owed::findings::{Acknowledgment, RecordedFinding};
 
 /// The checks for files that are owed. Each such file is delivered or dismissed, and not merely put off.
-const CHECKS_OF_FILES: [&str; 4] = ["undelivered", "contradiction", "missing_file", "deadline_missed"];
+const CHECKS_OF_FILES: [&str; 5] = ["undelivered", "contradiction", "rows_refused", "missing_file", "deadline_missed"];
 
 /// The checks whose findings end in a colon and a figure, which changes while the finding lasts.
 const CHECKS_WITH_A_FIGURE: [&str; 15] = [

@@ -34,6 +34,11 @@ pub fn cause_without_values(job: &Job, events: &[AttemptEvent]) -> Option<String
     Cause::of(job, events).map(|cause| cause.without_values)
 }
 
+/// What an answer says against a delivery, if it does.
+pub(super) fn against(answer: &PartnerAnswer) -> Option<String> {
+    answered(answer).map(|cause| cause.sentence)
+}
+
 struct Cause {
     sentence: String,
     without_values: String,
@@ -80,7 +85,7 @@ impl Cause {
 
 fn answered(answer: &PartnerAnswer) -> Option<Cause> {
     let own = match answer.kind {
-        AnswerKind::Accepted => return None,
+        AnswerKind::Received | AnswerKind::Accepted | AnswerKind::PartlyAccepted => return None,
         AnswerKind::Refused => "The partner refused this file",
         AnswerKind::Duplicate => "The partner reported this file as a duplicate",
         AnswerKind::OtherContent => "The partner accepted other content than we sent",

@@ -8,12 +8,14 @@ use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_store::adopted_files::BlockingFile;
+use waybill_store::answers::summaries::Standing;
 use waybill_store::{
     self as store, AttemptEvent, DeliveryOutlook, JobFilter, LARGEST_PAGE, NewerDelivery, OrderOutlook, Pool,
     StoreError,
 };
 
 use super::partner_side::{PartnerAnswer, SeenFile, SeenKind};
+use crate::standing::Standings;
 
 /// An original and its replacements, newest first, with what happened to each.
 #[derive(Debug, Default)]
@@ -26,6 +28,7 @@ pub struct Family {
     outlook: Option<DeliveryOutlook>,
     /// The files under a reused name on which these jobs failed, newest first.
     blocking_files: Vec<BlockingFile>,
+    standings: Standings,
 }
 
 /// What the other jobs of a delivery key add to the explanation of one job.
@@ -78,7 +81,9 @@ impl Family {
         }
         let arrivals = store::possible_arrivals(pool, job.id).await?.iter().map(|arrival| arrival.job).collect();
         let blocking_files = store::adopted_files::blocking_files(pool, job.id).await?;
-        Ok(Self { jobs, events, arrivals, outlook, blocking_files })
+        let sent: Vec<_> = jobs.iter().filter(|job| job.delivery_authorized_at.is_some()).map(|job| job.id).collect();
+        let standings = Standings::read(pool, &sent).await?;
+        Ok(Self { jobs, events, arrivals, outlook, blocking_files, standings })
     }
 
     #[cfg(test)]
@@ -156,7 +161,12 @@ impl Family {
     pub fn answer(&self, job: &Job) -> Option<PartnerAnswer> {
         let found = job.failure_reason == Some(FailureReason::OriginalDelivered);
         let about = if found { self.original(job) } else { job };
-        PartnerAnswer::of(about, self.events(about.id))
+        PartnerAnswer::with_standing(about, self.events(about.id), self.standings.of_file(about.id))
+    }
+
+    /// What the answers that a reader has read say of a job, or of all files of its set.
+    pub fn standing(&self, job: &Job) -> Option<Standing> {
+        self.standings.of(job.id)
     }
 
     /// The file that the newest look of any job of the key found under this job's final name.

@@ -9,6 +9,7 @@
 //!   of the key; `delivery`: the state of the key as a whole
 //! - `held`: a job after a restore; `adoption`: a job that failed on a file that we do not know
 //! - `kept_file`: approvals and resends; `file_set`: a delivery with several files; `rows`: a query with a `row_key`
+//! - `partly_accepted`: a file of which the partner has refused some rows
 //! - `step`: a possible step, with its condition and consequence; `plain_text`: the layout for a terminal
 //!
 //! Only the `async` functions read from the database; the rest is pure.
@@ -31,6 +32,7 @@ pub(crate) mod held;
 pub(crate) mod kept_file;
 mod later_looks;
 mod next;
+pub(crate) mod partly_accepted;
 mod partner_side;
 mod plain_text;
 pub(crate) mod purged;
@@ -65,6 +67,7 @@ use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::Conditions;
 use waybill_rules::zone::Zone;
+use waybill_store::answers::summaries::Standing;
 use waybill_store::owed::problems::{self, ProblemOfDelivery};
 use waybill_store::rows::of_job::RowsOfJob;
 use waybill_store::{
@@ -77,8 +80,8 @@ use self::sending::Sending;
 use self::trigger::Unconfirmed;
 use crate::action::Action;
 use crate::destinations::disabled_by;
-use crate::tenants;
 use crate::words::state;
+use crate::{standing, tenants};
 
 /// A job's story.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -108,6 +111,9 @@ pub struct Story {
     /// What the partner answered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answer: Option<PartnerAnswer>,
+    /// What all answers say of the file, or of the set. Present if a reader reads the partner's answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standing: Option<Standing>,
     /// What is true of it now, and why.
     #[serde(rename = "stands")]
     pub status: String,
@@ -151,7 +157,7 @@ pub struct Record {
     /// What a person has to weigh before replacing the job.
     risk_of_replacing: Option<&'static str>,
     problem: Option<ProblemOfDelivery>,
-    family: Family,
+    pub(crate) family: Family,
     partner: PartnerSide,
     rows: Option<RowsOfJob>,
     /// If the job is that of a set: the member that it waits for, unless that is being sent.
@@ -269,7 +275,9 @@ impl Record {
         if let Some(set) = file_set::incomplete(&self.conditions) {
             status = format!("{} Of the last file: {status}", set.progress());
         }
-        conditions::remarks(&self.job, &self.conditions)
+        let standing = self.partner.standing.as_ref().filter(|standing| standing.result.is_some());
+        (standing.map(standing::sentences).into_iter())
+            .chain(conditions::remarks(&self.job, &self.conditions))
             .chain(kept_file::comparison(&self.job, &self.family))
             .chain(adoption::remark(&self.job, &self.family))
             .chain(self.key_in_doubt().then(|| held::KEY_IN_DOUBT.to_owned()))
@@ -284,8 +292,7 @@ impl Record {
             return true;
         }
         let answer = self.partner.answer.as_ref();
-        self.job.status == Status::OutcomeUnknown
-            && answer.is_some_and(|answer| answer.kind != partner_side::AnswerKind::Accepted)
+        self.job.status == Status::OutcomeUnknown && answer.is_some_and(|answer| answer.kind.is_against())
     }
 
     /// When the next look is due. `None` if nothing of the job can be at the partner.
@@ -348,10 +355,13 @@ pub(crate) async fn read_partner_side(pool: &Pool, job: &Job, family: &Family) -
     let (answer, later_looks) = (family.answer(job), later_looks::read(pool, job).await?);
     let due = later_looks.is_some_and(|looks| looks.next == store::ComingLook::Due);
     let alert = alert::Alert::of(job, events, awaited.map(|awaited| awaited.over && due)).filter(|_| answer.is_none());
-    let awaited = awaited.filter(|_| alert.is_none());
+    let standing = family.standing(job);
+    let awaited = awaited.or(standing.as_ref().and_then(Awaited::of_standing));
+    let awaited = awaited.filter(|_| alert.is_none() && answer.is_none());
     Ok(PartnerSide {
         alert,
         answer,
+        standing,
         seen_file,
         seen_since: seen_file.is_some_and(|seen| family.concluded(job.id).is_some_and(|then| then < seen.seen_at)),
         awaited,
@@ -370,9 +380,9 @@ pub(crate) async fn acknowledgment_period(
     if job.publish_intended_at.is_none() {
         return Ok(None);
     }
-    let then = evidence::contract(job, events).and_then(|contract| contract.acknowledgment);
+    let then = evidence::contract(job, events).and_then(|contract| contract.acknowledgment_period());
     let now = store::acknowledgment_period(pool, job.destination).await?;
-    Ok(now.max(then.map(|acknowledgment| acknowledgment.period)))
+    Ok(now.max(then))
 }
 
 impl Story {
@@ -441,6 +451,9 @@ impl Story {
             changed.offer_approval(job, &mut next);
         }
         rows::adjust_steps(record, &mut next);
+        if partly_accepted::job_in(&record.family).is_some() || record.partner.is_partly_accepted() {
+            partly_accepted::remove_repetitions(&mut next);
+        }
         let receipt = DeliveryReceipt::of(record);
         let (headline, notes) = brief::headline_and_notes(record, receipt.as_ref());
         Self {
@@ -455,6 +468,7 @@ impl Story {
             state: state(job.status, job.failure_reason),
             timeline: record.timeline(),
             answer: record.partner.answer.clone(),
+            standing: record.partner.standing.clone(),
             status: record.status(),
             delivery,
             later_looks: record.partner.later_looks.filter(|_| record.purged_at.is_none()).map(LooksInWords::of),

@@ -11,13 +11,13 @@ use self::offers::{Scope, correct, create, held_up, look, look_at_original, reco
 pub(crate) use self::replacement::in_the_way;
 use self::replacement::{once_more, replace};
 use self::unsent::{create_anew, with_another_scope};
-use super::adoption;
 use super::alert::Alert;
 use super::family::Family;
 use super::partner_side::{AnswerKind, PartnerAnswer, PartnerSide, SeenKind};
 use super::queue_reason::QueueReason;
 use super::step::{Condition, Consequence, Step};
 use super::trigger::Unconfirmed;
+use super::{adoption, partly_accepted};
 use crate::action::{Action, Outcome};
 use crate::words::at;
 
@@ -28,7 +28,7 @@ const NOT_TWICE: &str = "Until you know, do not send it another way: they could 
 pub(super) fn steps(job: &Job, family: &Family, partner: &PartnerSide, queue: &QueueReason<'_>) -> Vec<Step> {
     let mut events = family.events(job.id).iter();
     let corrected = events.any(|event| event.kind == EventKind::Corrected && Some(event.attempt) == job.attempt);
-    match job.status {
+    let mut steps = match job.status {
         Status::Queued => queued(job, queue),
         Status::Running if job.stop_request.is_some() => {
             vec![Step::new(Action::Watch(job.into()), "Wait.").then(Consequence::EndsStopped)]
@@ -43,11 +43,16 @@ pub(super) fn steps(job: &Job, family: &Family, partner: &PartnerSide, queue: &Q
             )]
         }
         Status::OutcomeUnknown => unknown(job, family, partner),
+        Status::Completed if partner.is_partly_accepted() => partly_accepted::steps(job, partner),
         Status::Completed => completed(job, family, partner, corrected),
         Status::Failed => failed(job, family, partner, corrected),
         Status::Rejected => unsent::rejected(job, family),
         Status::Canceled | Status::Stopped => unsent::ended(job, family),
+    };
+    if partner.is_partly_accepted() {
+        partly_accepted::remove_repetitions(&mut steps);
     }
+    steps
 }
 
 fn queued(job: &Job, queue: &QueueReason<'_>) -> Vec<Step> {
@@ -73,7 +78,7 @@ fn queued(job: &Job, queue: &QueueReason<'_>) -> Vec<Step> {
 
 /// The partner's acknowledgment, if it speaks against the delivery.
 fn against(partner: &PartnerSide) -> Option<&PartnerAnswer> {
-    partner.answer.as_ref().filter(|answer| answer.kind != AnswerKind::Accepted)
+    partner.answer.as_ref().filter(|answer| answer.kind.is_against())
 }
 
 /// The steps for a refused file: first a new job, which is possible immediately, and then the steps that deliver the same
@@ -168,7 +173,7 @@ fn without_trigger(job: &Job, family: &Family, answer: Option<&PartnerAnswer>, t
             reconcile(
                 job,
                 Outcome::Completed,
-                &format!("The partner accepted it {}, so you can record it as delivered.", answer.source()),
+                &format!("The partner {} {}, so you can record it as delivered.", answer.kind.verb(), answer.source()),
             ),
             Step::elsewhere(&format!("Only if they are still waiting for the {called}: {by_hand}")),
         ],
@@ -207,7 +212,12 @@ fn completed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool)
                 at(awaited.until)
             )
         }
-        (None, None) => "Nothing: the job is done.".to_owned(),
+        (None, None) => match partner.standing.as_ref().filter(|standing| standing.awaited_until.is_some()) {
+            Some(standing) if standing.is_overdue => "Ask the partner for their decision, which has not arrived.",
+            Some(_) => "Nothing, unless the partner's next answer says otherwise.",
+            None => "Nothing: the job is done.",
+        }
+        .to_owned(),
     };
     let (condition, instruction) = match partner.awaited {
         Some(_) => (Condition::PartnerAnswered, "Have a host check for the answer now."),

@@ -9,11 +9,13 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
+use waybill_rules::answers::AnswerResult;
 use waybill_rules::job::delivery_key::partner_key;
 use waybill_rules::job::evidence::{Acknowledged, Evidence};
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, Status};
+use waybill_store::answers::summaries::Standing;
 use waybill_store::{AttemptEvent, LaterLooks, Timestamp};
 
 use super::alert::Alert;
@@ -28,6 +30,8 @@ const NAME: usize = 200;
 pub struct PartnerSide {
     pub alert: Option<Alert>,
     pub answer: Option<PartnerAnswer>,
+    /// Present if a reader reads the partner's answers. For the job of a set it covers all files.
+    pub standing: Option<Standing>,
     pub seen_file: Option<SeenFile>,
     /// True if the file was observed after the outcome was recorded.
     pub seen_since: bool,
@@ -42,7 +46,11 @@ pub struct PartnerSide {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AnswerKind {
+    /// They have the file, and have not decided on all of it.
+    Received,
     Accepted,
+    /// They have accepted some of its rows, and not others.
+    PartlyAccepted,
     /// Accepted something, by a digest that is not our file's.
     OtherContent,
     Duplicate,
@@ -94,14 +102,35 @@ pub struct Awaited {
     pub over: bool,
 }
 
+impl PartnerSide {
+    /// True if the partner has accepted only a part of the job's file, or of its set, and has not refused this file.
+    pub fn is_partly_accepted(&self) -> bool {
+        match self.answer.as_ref().map(|answer| answer.kind) {
+            Some(AnswerKind::PartlyAccepted) => true,
+            Some(kind) if kind.is_against() => false,
+            _ => self.standing.as_ref().is_some_and(|standing| standing.result == Some(AnswerResult::PartlyAccepted)),
+        }
+    }
+}
+
 impl AnswerKind {
     /// A verb phrase that follows "the partner" or "you".
     pub const fn verb(self) -> &'static str {
         match self {
+            Self::Received => "received it",
             Self::Accepted => "accepted it",
+            Self::PartlyAccepted => "took only a part of it",
             Self::OtherContent => "accepted different content",
             Self::Duplicate => "reported it as a duplicate",
             Self::Refused => "refused it",
+        }
+    }
+
+    /// True if it speaks against the delivery of the file as a whole.
+    pub const fn is_against(self) -> bool {
+        match self {
+            Self::Received | Self::Accepted | Self::PartlyAccepted => false,
+            Self::OtherContent | Self::Duplicate | Self::Refused => true,
         }
     }
 
@@ -125,26 +154,23 @@ impl AnswerKind {
             "duplicate" => Some(Self::Duplicate),
             "accepted" if another(&acknowledged.sha256, &sha256) => Some(Self::OtherContent),
             "accepted" => Some(Self::Accepted),
+            "received" => Some(Self::Received),
+            "partly_accepted" => Some(Self::PartlyAccepted),
             _ => None,
         }
     }
 
-    const fn contradicts(self, status: Status) -> bool {
-        match (status, self) {
-            (Status::Completed, Self::Refused | Self::Duplicate | Self::OtherContent)
-            | (Status::Failed, Self::Accepted | Self::Duplicate | Self::OtherContent) => true,
-            (Status::Completed, Self::Accepted)
-            | (Status::Failed, Self::Refused)
-            | (
-                Status::Queued
-                | Status::Running
-                | Status::Delivering
-                | Status::Canceled
-                | Status::Rejected
-                | Status::Stopped
-                | Status::OutcomeUnknown,
-                _,
-            ) => false,
+    pub(super) const fn contradicts(self, status: Status) -> bool {
+        match status {
+            Status::Completed => self.is_against(),
+            Status::Failed => !matches!(self, Self::Refused),
+            Status::Queued
+            | Status::Running
+            | Status::Delivering
+            | Status::Canceled
+            | Status::Rejected
+            | Status::Stopped
+            | Status::OutcomeUnknown => false,
         }
     }
 }
@@ -176,6 +202,30 @@ impl PartnerAnswer {
             }
         }
         weightiest
+    }
+
+    /// Like [`Self::of`]. A reader's answers are ahead of the events, which get them only at the next look.
+    pub(crate) fn with_standing(job: &Job, events: &[AttemptEvent], standing: Option<&Standing>) -> Option<Self> {
+        let read = standing.and_then(|standing| {
+            let kind = match standing.result? {
+                AnswerResult::Received => AnswerKind::Received,
+                AnswerResult::Accepted => AnswerKind::Accepted,
+                AnswerResult::PartlyAccepted => AnswerKind::PartlyAccepted,
+                AnswerResult::Refused => AnswerKind::Refused,
+            };
+            Some(Self {
+                kind,
+                file: bounded(standing.answer.as_deref()?, NAME),
+                reason: None,
+                read_by_plugin: false,
+                seen_at: standing.answered_at?,
+                contradicts_the_record: kind.contradicts(job.status),
+            })
+        });
+        match Self::of(job, events) {
+            Some(recorded) if recorded.kind.is_against() => Some(recorded),
+            recorded => read.or(recorded),
+        }
     }
 
     /// The acknowledgment's file, time and reason, in parentheses.
@@ -244,6 +294,12 @@ impl Awaited {
         })?;
         let until = ended.recorded_at.checked_add(within.try_into().ok()?)?;
         Some(Self { until, within, over: until < now })
+    }
+
+    /// The wait for the first answer that a reader reads.
+    pub(super) fn of_standing(standing: &Standing) -> Option<Self> {
+        let until = standing.awaited_until.filter(|_| standing.result.is_none())?.0;
+        Some(Self { until, within: Duration::from_secs(standing.period_seconds?), over: standing.is_overdue })
     }
 
     pub fn sentence(self) -> String {

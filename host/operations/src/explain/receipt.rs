@@ -4,21 +4,24 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_rules::answers::AnswerResult;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::Proof;
 use waybill_rules::zone::Zone;
+use waybill_store::answers::summaries::Standing;
 use waybill_store::{AttemptEvent, Timestamp};
 
 use super::Record;
 use super::alert::Alert;
-use super::cause::cause;
+use super::cause::against;
 use super::evidence::{conclusion, text};
 use super::family::concludes;
 use super::kept_file;
 use super::partner_side::{AnswerKind, Awaited, PartnerAnswer};
 use super::sending::Sending;
 use super::status_text::because;
+use crate::standing;
 use crate::words::{bounded, counted, day_and_time, grouped, shortened, with_times_in};
 
 /// Most characters of a file's name or a delivery key.
@@ -53,6 +56,9 @@ pub struct DeliveryReceipt {
     /// The proof in words.
     pub evidence: Option<String>,
     pub answer: Option<PartnerAnswer>,
+    /// What all answers say of the file, or of the set. Present if a reader reads the partner's answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standing: Option<Standing>,
     /// When this receipt was made. A later answer of the partner is not in it.
     pub issued_at: Timestamp,
 }
@@ -62,7 +68,8 @@ impl DeliveryReceipt {
     pub fn of(record: &Record) -> Option<Self> {
         let job = Some(record.deciding_job()).filter(|job| job.status == Status::Completed)?;
         let events = record.family.events(job.id);
-        let (sending, answer) = (Sending::of(job, events), PartnerAnswer::of(job, events));
+        let (sending, answer) = (Sending::of(job, events), record.family.answer(job));
+        let standing = record.family.standing(job);
         let rows =
             sending.as_ref().and_then(|sent| sent.rows.or(record.conditions.rows.filter(|_| job.id == record.job.id)));
         let last = events.iter().rev().find(|event| concludes(event.kind));
@@ -72,12 +79,10 @@ impl DeliveryReceipt {
             Some(rows) => counted(rows, "row"),
             None => counted(sent.file.bytes, "byte"),
         }));
-        facts.extend(last.and_then(proven_by));
-        if answer.as_ref().is_some_and(|answer| answer.kind == AnswerKind::Accepted)
-            && !facts.iter().any(|fact| fact == ACCEPTED)
-        {
-            facts.push(ACCEPTED.to_owned());
-        }
+        let answered = answered(answer.as_ref(), standing.as_ref());
+        // An answer that completed the job need not have accepted the file, so it is called what it is.
+        facts.extend(last.and_then(proven_by).filter(|proof| proof != ACKNOWLEDGED || answered.is_none()));
+        facts.extend(answered);
         let facts = if facts.is_empty() { String::new() } else { format!(": {}", facts.join(", ")) };
         let sentence = match &sending {
             Some(sent) => {
@@ -107,6 +112,7 @@ impl DeliveryReceipt {
             proof: proof.map(str::to_owned),
             evidence: because(events),
             answer,
+            standing,
             issued_at: Timestamp(record.conditions.now),
         })
     }
@@ -135,6 +141,7 @@ impl DeliveryReceipt {
             ("SHA-256", self.sha256.clone()),
             ("Evidence", self.evidence.clone()),
             ("Answer", self.answer.as_ref().map(answered)),
+            ("Result", self.standing.as_ref().map(|standing| standing.summary.clone())),
             ("Job", Some(self.job.to_string())),
             ("Issued", Some(time(self.issued_at))),
         ];
@@ -142,7 +149,25 @@ impl DeliveryReceipt {
     }
 }
 
-const ACCEPTED: &str = "accepted by the partner";
+const ACKNOWLEDGED: &str = "acknowledged by the partner";
+
+/// What the partner has said for the delivery, in a few words.
+fn answered(answer: Option<&PartnerAnswer>, standing: Option<&Standing>) -> Option<String> {
+    let kind = answer.map(|answer| answer.kind);
+    if kind.is_some_and(AnswerKind::is_against) {
+        return None;
+    }
+    if let Some(standing) = standing.filter(|one| one.result.is_some_and(|result| result != AnswerResult::Refused)) {
+        let has_counts = standing.accepted_rows.is_some_and(|rows| rows > 0) && standing.rows.is_some();
+        return Some(format!("{}{}", standing.summary, if has_counts { "" } else { " by the partner" }));
+    }
+    let word = match kind? {
+        AnswerKind::Accepted => "accepted",
+        AnswerKind::PartlyAccepted => "partly accepted",
+        AnswerKind::Received | AnswerKind::OtherContent | AnswerKind::Duplicate | AnswerKind::Refused => "received",
+    };
+    Some(format!("{word} by the partner"))
+}
 
 fn is_by_a_person(event: &AttemptEvent) -> bool {
     text(event, "/evidence_ref").is_some()
@@ -156,7 +181,7 @@ fn proven_by(event: &AttemptEvent) -> Option<String> {
     let words = match Proof::ALL.iter().find(|proof| Some(proof.as_str()) == conclusion(event))? {
         Proof::Checksum => "checksum verified",
         Proof::Listing | Proof::NameAndSize | Proof::NewerTime => "size verified",
-        Proof::AcknowledgedAttempt | Proof::AcknowledgedKey => ACCEPTED,
+        Proof::AcknowledgedAttempt | Proof::AcknowledgedKey => ACKNOWLEDGED,
         Proof::Collected | Proof::DropBox => "confirmed by the partner's server",
     };
     Some(words.to_owned())
@@ -171,7 +196,7 @@ fn warnings(record: &Record, job: &Job, events: &[AttemptEvent]) -> Vec<String> 
     };
     let may_be_twice = record.family.key(job).publishes > 1;
     [
-        cause(job, events),
+        record.family.answer(job).as_ref().and_then(against),
         alert.as_ref().map(Alert::in_short),
         awaited.map(Awaited::sentence),
         may_be_twice.then(|| "It may have been sent more than once under this name.".to_owned()),
@@ -182,6 +207,7 @@ fn warnings(record: &Record, job: &Job, events: &[AttemptEvent]) -> Vec<String> 
     ]
     .into_iter()
     .flatten()
+    .chain(record.family.standing(job).iter().flat_map(standing::remarks))
     .map(|warning| with_times_in(&warning, &record.zone))
     .collect()
 }

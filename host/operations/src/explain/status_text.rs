@@ -3,6 +3,7 @@
 //! Pure, and every state is covered: `golden/status_text.txt` prints them all, for people to review. What is never said: "not
 //! delivered" of an outcome that is not known, "delivered" of a delivery in progress, "canceled" of a file that may have left.
 
+use waybill_rules::answers::AnswerResult;
 use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{CancellationOutcome, EventKind, FailureReason, Status};
@@ -63,7 +64,7 @@ pub(super) fn status(job: &Job, because: Option<&str>, queue: &QueueReason<'_>, 
         (Some(answer), _) if answer.contradicts_the_record => {
             format!("{}, which contradicts our record. {recorded}{seen}", answered(answer))
         }
-        (Some(answer), _) if job.status == Status::OutcomeUnknown && answer.kind != AnswerKind::Accepted => {
+        (Some(answer), _) if job.status == Status::OutcomeUnknown && answer.kind.is_against() => {
             format!("{}. This alone does not settle the outcome: a person must record it.{seen}", answered(answer))
         }
         (Some(answer), _) => format!("{recorded} {}.{seen}", answered(answer)),
@@ -219,7 +220,7 @@ pub(super) fn to_the_partner(job: &Job, key: Key, partner: &PartnerSide) -> Stri
         own => own,
     };
     if let Some(says) = partner.answer.as_ref().and_then(|answer| answered(&own, key, answer, partner.seen_file)) {
-        return format!("\"{it} {says}{}\"", trigger(partner, key));
+        return format!("\"{it} {says}{}{}\"", counts(partner), trigger(partner, key));
     }
     let trigger = trigger(partner, key);
     let says = match (own, key.beside) {
@@ -263,6 +264,19 @@ pub(super) fn to_the_partner(job: &Job, key: Key, partner: &PartnerSide) -> Stri
     format!("\"{it} {says}{trigger}{awaited}\"")
 }
 
+/// What the partner's answers add up to, if that is more than the word for the file.
+fn counts(partner: &PartnerSide) -> String {
+    let Some(standing) = partner.standing.as_ref().filter(|one| one.result != Some(AnswerResult::Refused)) else {
+        return String::new();
+    };
+    let counts = standing.accepted_rows.filter(|rows| *rows > 0).map(|_| format!(" We count {}.", standing.summary));
+    let awaited = standing.awaited_until.map(|until| {
+        let verb = if standing.is_overdue { "expected" } else { "expect" };
+        format!(" We {verb} your decision on all of it by {}.", at(until.0))
+    });
+    counts.into_iter().chain(awaited).collect()
+}
+
 /// What is said of a trigger that is not confirmed, while nothing else shows that the file was delivered.
 fn trigger(partner: &PartnerSide, key: Key) -> String {
     let Some(triggers) = &partner.triggers else { return String::new() };
@@ -271,7 +285,7 @@ fn trigger(partner: &PartnerSide, key: Key) -> String {
         | (_, Some(AnswerKind::Refused | AnswerKind::Duplicate | AnswerKind::OtherContent)) => {
             return String::new();
         }
-        (_, Some(AnswerKind::Accepted)) => ".",
+        (_, Some(AnswerKind::Received | AnswerKind::Accepted | AnswerKind::PartlyAccepted)) => ".",
         (_, None) => ": please check whether you have that, too.",
     };
     format!(" We could not confirm its {}{asks}", triggers.called())
@@ -280,20 +294,26 @@ fn trigger(partner: &PartnerSide, key: Key) -> String {
 /// What the partner can be told if they sent an acknowledgment. `None` if it concerns a job that another one has followed.
 fn answered(own: &Own, key: Key, answer: &PartnerAnswer, seen: Option<SeenFile>) -> Option<String> {
     let source = format!("(your answer {}, seen {})", answer.file, answer.seen_at);
+    let verb = answer.kind.verb();
     let said = match (own, answer.kind) {
         (Own::InProgress | Own::ToCome | Own::NotSent | Own::Occupied, _) => return None,
         (Own::NotDelivered, _) if matches!(key.beside, Beside::MayHave | Beside::Found | Beside::Delivered) => {
             return None;
         }
-        (Own::Delivered, AnswerKind::Accepted) => format!("was delivered, and you accepted it {source}."),
-        (Own::OriginalDelivered, AnswerKind::Accepted) => {
-            format!("was delivered when we sent it before, and you accepted it {source}.")
+        (Own::Delivered, AnswerKind::Received | AnswerKind::Accepted | AnswerKind::PartlyAccepted) => {
+            format!("was delivered, and you {verb} {source}.")
+        }
+        (Own::OriginalDelivered, AnswerKind::Received | AnswerKind::Accepted | AnswerKind::PartlyAccepted) => {
+            format!("was delivered when we sent it before, and you {verb} {source}.")
+        }
+        (Own::MayHave, AnswerKind::Received | AnswerKind::PartlyAccepted) => {
+            format!("was sent to you, and you {verb} {source}. Please do not delete it.")
         }
         (Own::MayHave, AnswerKind::Accepted) => format!(
             "was accepted by you {source}, but we have not confirmed yet that it arrived. Please do not delete it."
         ),
-        (Own::NotDelivered, AnswerKind::Accepted) => format!(
-            "is recorded here as not delivered, but you accepted it {source}. Please keep it until we have cleared this up."
+        (Own::NotDelivered, AnswerKind::Received | AnswerKind::Accepted | AnswerKind::PartlyAccepted) => format!(
+            "is recorded here as not delivered, but you {verb} {source}. Please keep it until we have cleared this up."
         ),
         (Own::Delivered | Own::OriginalDelivered | Own::MayHave, AnswerKind::Refused) => {
             format!("was sent to you, and you refused it {source}.")

@@ -5,8 +5,9 @@ use waybill_rules::job::status::EventKind;
 use waybill_store::{self as store, Decision, Pool, StoreError};
 
 use super::read::record;
-use crate::action::JobRef;
+use crate::action::{JobRef, Outcome};
 use crate::error::OperationError;
+use crate::explain::partly_accepted;
 use crate::message::Message;
 use crate::{explain, words};
 
@@ -25,6 +26,19 @@ pub struct PendingDecision {
     pub record: explain::Record,
     pub attempt: Uuid,
     pub(super) decision: Decision,
+}
+
+impl PendingDecision {
+    /// Refuses to record a file as not delivered of which the partner has accepted a part.
+    pub fn require_possible(&self, outcome: Outcome) -> Result<(), OperationError> {
+        let explain::Record { job, family, .. } = &self.record;
+        match partly_accepted::job_in(family) {
+            Some(answered) if answered.id == job.id && outcome == Outcome::NotDelivered => {
+                Err(partly_accepted::refusal(job, family))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
 }
 
 /// Reads the record and checks the person's words. Nothing is written.

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
+use waybill_store::answers::summaries::Standing;
 use waybill_store::{self as store, AttemptEvent, JobFilter, Pool, Timestamp};
 
 use super::kept::summary::KeptFileSummary;
@@ -14,6 +15,7 @@ use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::explain::alert::Alert;
 use crate::message::Message;
+use crate::standing::Standings;
 use crate::{destinations, explain, times, words};
 
 /// A job's current state and terms.
@@ -65,6 +67,7 @@ pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError
         deadline: deadline.map(Timestamp),
         not_after: not_after.map(Timestamp),
         answer: partner.answer,
+        standing: partner.standing,
         awaited,
         alert,
         ..summary
@@ -134,6 +137,7 @@ async fn summaries(pool: &Pool, found: &[Job]) -> Result<Vec<JobSummary>, Operat
             || noteworthy.contains(&job.id)
     });
     let events = store::events_of_jobs(pool, &concluded).await?;
+    let standings = Standings::read(pool, &concluded).await?;
     let circumstances = store::circumstances_of(pool, &all).await?;
     let (mut jobs, mut waits) = (Vec::new(), Waits::default());
     for job in found {
@@ -144,10 +148,11 @@ async fn summaries(pool: &Pool, found: &[Job]) -> Result<Vec<JobSummary>, Operat
             summary.destination_name.clone_from(&around.destination_name);
             summary.reason = waits.of(pool, job, around).await?.map(|wait| wait.sentence).or(summary.reason);
         }
+        summary.standing = standings.of(job.id);
         if noteworthy.contains(&job.id) {
             // Only a job that reached the publish fence can have an acknowledgment.
             let events = if job.publish_intended_at.is_some() { events } else { &[] };
-            summary.answer = explain::PartnerAnswer::of(job, events);
+            summary.answer = explain::PartnerAnswer::with_standing(job, events, standings.of_file(job.id));
             let alert = Alert::of(job, events, Some(false))
                 .filter(|_| summary.answer.is_none() && job.status != Status::Failed);
             summary.alert = held(pool, job).await?.or(alert.as_ref().map(Alert::sentence));
@@ -253,6 +258,9 @@ pub struct JobSummary {
     /// What the partner answered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answer: Option<explain::PartnerAnswer>,
+    /// What all answers say of the file, or of the set. Present if a reader reads the partner's answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standing: Option<Standing>,
     /// The agreed answer that has not arrived, in a sentence.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub awaited: Option<String>,
@@ -302,6 +310,12 @@ pub struct SetSummary {
 }
 
 impl JobSummary {
+    /// What a reader's answers add up to, in a few words. `None` if an answer speaks against the delivery, which comes first.
+    pub fn result(&self) -> Option<&str> {
+        let is_doubted = self.answer.as_ref().is_some_and(|answer| answer.kind.is_against());
+        self.standing.as_ref().filter(|one| one.result.is_some() && !is_doubted).map(|one| one.summary.as_str())
+    }
+
     /// `events` are needed only of a job that is Completed or Failed, or whose outcome is unknown.
     fn of(job: &Job, events: &[AttemptEvent]) -> Self {
         Self {
@@ -323,6 +337,7 @@ impl JobSummary {
             bytes: job.expected.as_ref().map(|file| file.bytes),
             sha256: job.expected.as_ref().map(|file| file.sha256.to_string()),
             answer: None,
+            standing: None,
             awaited: None,
             rows: None,
             serial: None,

@@ -54,6 +54,10 @@ pub async fn replace(pool: &Pool, job: JobRef, request: ReplaceRequest) -> Resul
         conditions = store::job_conditions(pool, id).await?;
     }
     super::read::require_history(pool, &job).await?;
+    let family = explain::Family::read(pool, &job).await?;
+    if let Some(answered) = explain::partly_accepted::job_in(&family) {
+        return Err(explain::partly_accepted::refusal(answered, &family));
+    }
     require_a_file(&mut conditions, request.build_anew)?;
     notes.extend(conditions.set.as_ref().zip(conditions.kept.as_ref()).map(|(set, kept)| {
         format!("{} This replaces {}, and the rest of the set follows.", set.progress(), kept.name)
@@ -72,7 +76,7 @@ pub async fn replace(pool: &Pool, job: JobRef, request: ReplaceRequest) -> Resul
         .replaces
         .map(|original| format!("{} is itself a replacement, so its original is replaced: {original}.", job.id));
     notes.splice(0..0, note.clone());
-    create(pool, &job, original, request, notes).await.map_err(|mut error| {
+    create(pool, &job, &family, original, request, notes).await.map_err(|mut error| {
         if let (OperationError::Refused(refusal), Some(note)) = (&mut error, note) {
             refusal.message = refusal.message.clone().text(format!("\n{note}"));
         }
@@ -97,18 +101,18 @@ fn require_a_file(conditions: &mut Conditions, build_anew: bool) -> Result<(), O
 async fn create(
     pool: &Pool,
     job: &Job,
+    family: &explain::Family,
     original: JobRef,
     request: ReplaceRequest,
     mut notes: Vec<String>,
 ) -> Result<Replacement, OperationError> {
-    let family = explain::Family::read(pool, job).await?;
     if request.only_if_unsent
         && let Some(risk) = family.risk_of_replacing(pool, job).await?
     {
         let message = Message::new(format!("{risk} Nothing was created."));
         return Err(OperationError::conflict("NeedsDecision", message.see(Action::Explain(job.into()))));
     }
-    notes.extend(check_it_can_send(pool, job, &family, &request).await?);
+    notes.extend(check_it_can_send(pool, job, family, &request).await?);
     notes.extend(family.adopted_file().filter(|file| file.overtaken).map(|_| explain::adoption::OVERTAKEN.to_owned()));
     if store::installation_is_held(pool).await? {
         notes.push(HELD.to_owned());

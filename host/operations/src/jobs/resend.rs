@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_rules::answers::AnswerResult;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::names::check_name;
 use waybill_rules::job::portable_name;
@@ -15,6 +16,7 @@ use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::explain::Family;
 use crate::message::Message;
+use crate::standing::Standings;
 
 #[derive(Debug, Clone)]
 pub struct ResendRequest {
@@ -62,12 +64,21 @@ pub async fn resend(
         Some(name) => Some(other_name(pool, &job, &name).await?),
         None => None,
     };
+    let standings = Standings::read(pool, &[job.id]).await?;
+    let standing = standings.of(job.id).filter(|standing| standing.result == Some(AnswerResult::PartlyAccepted));
+    let warning = standing.map_or_else(String::new, |standing| {
+        format!(
+            " Warning: the partner has already processed the first copy ({}), and may now process the accepted rows twice. Unless \
+             they have asked for the whole file, cancel this job at once, and send only the refused rows.",
+            standing.summary
+        )
+    });
     let new = NewResend { id: Uuid::now_v7(), of: job.id, by: request.by, reason: request.reason, name, whole_set };
     let written = kept_files::create_resend(pool, &new).await;
     let (outcome, about) = written.map_err(|error| OperationError::of_write(error, Action::Explain((&job).into())))?;
     let about = JobRef { tenant: job.tenant, id: about };
     let (code, text) = match outcome {
-        ResendOutcome::Created => return describe(pool, about).await,
+        ResendOutcome::Created => return describe(pool, about).await.map(|(resend, said)| (resend, said + &warning)),
         ResendOutcome::NotDelivered => (
             "NotDelivered",
             "Only a delivered file can be sent again. One that was not delivered needs a replacement. Nothing was created.",

@@ -13,14 +13,18 @@ use waybill_store::owed::problems::{self, FileState, Problem};
 
 use super::day::{best_cause, causes_of, needs_cause};
 use crate::error::OperationError;
+use crate::standing::{self, Standings};
 
 /// The most problems of one state that are listed.
 const MOST_OF_A_STATE: u16 = 50;
 
 /// The kinds of concerns, the most urgent first, each with its heading and what it means.
-pub const CONCERNS: [(&str, &str, &str); 12] = [
+pub const CONCERNS: [(&str, &str, &str); 15] = [
     ("unknown_outcomes", "Outcome unknown", "The partner may or may not have this file."),
     ("unclear_answer", "Unclear answer", "This file of the partner counts for no delivery. It may be a refusal."),
+    ("answer_needs_person", "Answer needs a person", "It is tied to no job, or only in part. It may be a refusal."),
+    ("answers_not_fetched", "Answers not fetched", "A refusal may go unseen until this is fixed."),
+    ("answer_overdue", "Answer is overdue", "The partner has not decided on this file within the agreed period."),
     ("needs_attention", "Needs attention", "Its jobs wait until somebody fixes it."),
     ("order_blocked", "Holds up others", "Later jobs wait until it is settled, replaced or released."),
     ("approval", "Needs approval", "The file is built, and leaves once a person approves it."),
@@ -84,6 +88,10 @@ pub(crate) async fn fill_in_causes(pool: &Pool, listed: &mut [Problem]) -> Resul
         let lacking = listed.iter().filter(|one| one.tenant == tenant && needs_cause(one.state, one.why.as_deref()));
         causes.extend(causes_of(pool, tenant, &lacking.filter_map(|one| one.job).collect::<Vec<_>>()).await?);
     }
+    let answered = listed.iter().filter(|one| one.state == FileState::RowsRefused).filter_map(|one| one.job);
+    let answered: Vec<_> = answered.collect();
+    let standings = Standings::read(pool, &answered).await?;
+    causes.extend(answered.iter().filter_map(|job| Some((*job, standing::sentences(&standings.of(*job)?)))));
     for one in listed {
         one.why = best_cause(one.state, one.why.take(), one.job.and_then(|job| causes.get(&job)));
     }
@@ -101,9 +109,11 @@ pub fn as_concerns(listed: &[Problem]) -> Vec<Concern> {
             job: problem.job,
             subject: problem.delivery_key.clone().unwrap_or_else(|| "an expected file".to_owned()),
             why: problem.why.clone(),
+            answer: None,
         };
         let kind = match problem.state {
             FileState::Contradicted => Some("contradiction"),
+            FileState::RowsRefused => Some("rows_refused"),
             FileState::Failed | FileState::Rejected | FileState::Replacing => Some("undelivered"),
             FileState::Missing => Some("missing_file"),
             // Unknown outcomes are concerns job by job, and an overdue file has missed its deadline.

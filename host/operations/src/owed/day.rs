@@ -14,6 +14,7 @@ use waybill_store::{Pool, Timestamp};
 use super::states::{FileState, Tally, Verdict, WENT_WRONG, general_cause};
 use crate::error::OperationError;
 use crate::explain::PLUGIN_ERROR;
+use crate::standing::{self, Standings};
 use crate::times::TypedRange;
 use crate::{jobs, words};
 
@@ -83,6 +84,13 @@ pub async fn read(pool: &Pool, tenant: Uuid, query: DayQuery) -> Result<Day, Ope
     files.sort_by_key(|file| (!WENT_WRONG.contains(&file.state), file.due_at, file.destination));
     let mut files: Vec<_> = files.into_iter().skip(query.skip.into()).take(query.limit.into()).collect();
     fill_in_causes(pool, tenant, &mut files).await?;
+    let standings = Standings::read(pool, &files.iter().filter_map(|file| file.job).collect::<Vec<_>>()).await?;
+    for file in &mut files {
+        file.standing = file.job.and_then(|job| standings.of(job));
+        if file.state == FileState::RowsRefused {
+            file.why = file.standing.as_ref().map(standing::sentences).or(file.why.take());
+        }
+    }
     Ok(Day {
         date: zone.at(span.start).date().to_string(),
         time_zone: zone.name().to_owned(),
@@ -168,6 +176,7 @@ impl PlannedFile<'_> {
             deadline: None,
             delivered_at: None,
             why: Some(why),
+            standing: None,
         }
     }
 }
@@ -190,7 +199,8 @@ pub(super) fn needs_cause(state: FileState, recorded: Option<&str>) -> bool {
         FileState::Contradicted | FileState::Unknown | FileState::Failed | FileState::Rejected => {
             recorded.is_none_or(|cause| cause == PLUGIN_ERROR)
         }
-        FileState::Missing
+        FileState::RowsRefused
+        | FileState::Missing
         | FileState::Sending
         | FileState::Planned
         | FileState::Delivered

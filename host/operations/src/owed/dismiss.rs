@@ -55,6 +55,9 @@ pub async fn dismiss(
             "Dismissed",
             "It no longer needs a person. Dismissing cancels nothing, so its file may still be sent.".to_owned(),
         ),
+        (DismissalOutcome::Dismissed, Some(FileState::RowsRefused)) => {
+            ("Dismissed", "It no longer needs a person. Dismissing releases no row, and sends nothing.".to_owned())
+        }
         (DismissalOutcome::Dismissed, _) => {
             ("Dismissed", "It no longer needs a person. Nothing was sent or changed at the partner.".to_owned())
         }

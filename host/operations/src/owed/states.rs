@@ -11,8 +11,9 @@ pub use waybill_store::owed::problems::FileState;
 use crate::words::counted;
 
 /// The states of a file that should be at the partner, and is not known to be there and in order.
-pub const WENT_WRONG: [FileState; 7] = [
+pub const WENT_WRONG: [FileState; 8] = [
     FileState::Contradicted,
+    FileState::RowsRefused,
     FileState::Unknown,
     FileState::Failed,
     FileState::Rejected,
@@ -25,6 +26,7 @@ const TO_COME: [FileState; 3] = [FileState::Sending, FileState::Waiting, FileSta
 pub const fn label(state: FileState) -> &'static str {
     match state {
         FileState::Contradicted => "Disputed",
+        FileState::RowsRefused => "Rows refused",
         FileState::Unknown => "Outcome unknown",
         FileState::Failed => "Failed",
         FileState::Rejected => "Rejected",
@@ -45,6 +47,7 @@ pub const fn label(state: FileState) -> &'static str {
 pub(super) const fn general_cause(state: FileState) -> Option<&'static str> {
     match state {
         FileState::Contradicted => Some("New evidence speaks against its recorded outcome."),
+        FileState::RowsRefused => Some("The partner has the file, and refused some of its rows."),
         FileState::Unknown => Some("The partner may or may not have this file."),
         FileState::Missing => Some("No job was created for it."),
         FileState::Overdue => Some("It was not delivered by its deadline."),

@@ -15,11 +15,13 @@ use super::states::{general_cause, label, no_job_for};
 use crate::doctor::Examination;
 use crate::error::OperationError;
 use crate::explain;
+use crate::standing::Standings;
 
 /// The most problems that one run announces, so that a large outage does not delay a shutdown.
 const MOST_PROBLEMS: u16 = 500;
 /// An incident that keeps growing is announced after this many quiet times, and so is a finding that lasts that long.
 const LONGEST_WAIT: u32 = 4;
+const NOT_AGAIN: &str = "Do not send the file again: only the refused rows need to be corrected and sent.";
 
 #[derive(Clone)]
 pub struct Watcher {
@@ -80,6 +82,10 @@ impl Watcher {
     async fn cause(&self, problem: &Unannounced, job: Option<&Job>) -> Result<String, StoreError> {
         let own = match (job, problem.due_at) {
             (Some(_), _) if problem.state == FileState::Overdue => None,
+            (Some(job), _) if problem.state == FileState::RowsRefused => {
+                let standing = Standings::read(&self.pool, &[job.id]).await?.of(job.id);
+                standing.map(|standing| format!("The partner's answer: {}. {NOT_AGAIN}", standing.summary))
+            }
             (Some(job), _) => {
                 let of_job = explain::cause_without_values(job, &store::events_of(&self.pool, job.id).await?);
                 let against = problem.contradiction.clone().filter(|_| problem.state == FileState::Contradicted);

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use serde::Serialize;
-use waybill_bundle::{Limits, Manifest, Member, MemberContent, Split};
+use waybill_bundle::{AnswerTerms, Limits, Manifest, Member, MemberContent, Split};
 use waybill_plugin::ExaminedBundle;
 use waybill_rules::job::contract::{Contract, SmallExportRule};
 use waybill_rules::job::names::NamePattern;
@@ -17,6 +17,9 @@ pub struct Described {
     pub contract: Vec<String>,
     /// The files of a set, in their order, with one sentence for each member.
     pub members: Vec<String>,
+    /// How the partner's answers are fetched and read, if the bundle has a reader.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub answers: Option<AnswerTerms>,
     pub components: Vec<Component>,
     /// Settings that are allowed, but usually a mistake.
     pub notes: Vec<String>,
@@ -40,6 +43,7 @@ pub fn describe(examined: &ExaminedBundle) -> Described {
         manifest: examined.manifest.clone(),
         contract: examined.manifest.as_ref().map(|manifest| contract_in_words(&manifest.contract)).unwrap_or_default(),
         members: examined.manifest.iter().flat_map(Manifest::members).map(member_in_words).collect(),
+        answers: examined.manifest.as_ref().and_then(Manifest::answers).cloned(),
         components: examined
             .components
             .iter()
@@ -78,6 +82,9 @@ impl Described {
                 line(if index == 0 { "contract" } else { "" }, promise);
             }
         }
+        if let Some(answers) = &self.answers {
+            line("fetches", &answers_in_words(answers));
+        }
         for component in &self.components {
             line(
                 component.world,
@@ -96,6 +103,17 @@ impl Described {
         }
         format!("bundle {}\n{text}", self.bundle)
     }
+}
+
+fn answers_in_words(answers: &AnswerTerms) -> String {
+    let AnswerTerms { name, period_seconds, every_seconds, most_mib, .. } = answers;
+    let signed = answers.signed_by.as_ref().map(|file| format!(", signed by a key in {file}")).unwrap_or_default();
+    let ways: Vec<&str> = answers.ways_to_tie().iter().map(|way| way.code()).collect();
+    format!(
+        "{} of up to {most_mib} MiB{signed}, every {every_seconds} s for {period_seconds} s after a delivery; tied by {}",
+        name.as_str(),
+        ways.join(", ")
+    )
 }
 
 fn member_in_words(member: &Member) -> String {
@@ -166,6 +184,10 @@ pub(crate) fn contract_in_words(contract: &Contract) -> Vec<String> {
         let trigger = if auxiliary.trigger { ", which starts the partner's processing" } else { "" };
         let when = if auxiliary.before_publish { "before" } else { "after" };
         said.push(format!("an auxiliary file {}, written {when} the data file{trigger}", auxiliary.name));
+        said.extend(auxiliary.removed_within().map(|within| {
+            let within = crate::words::period(within);
+            format!("the partner removes {} within {within}, once they have taken the data file", auxiliary.name)
+        }));
     }
     if let Some(acknowledgment) = &contract.acknowledgment {
         let word = |(key, name): (&str, &NamePattern)| match key {

@@ -1,11 +1,13 @@
 //! Which file carried a row, and when.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_rules::answers::AnswerResult;
 use waybill_rules::rows::SendRule;
+use waybill_store::answers::read::{self as answers, VerdictOfRow};
 use waybill_store::rows::records::{self, Carrier, Fate, Record, RowDecision, RowEntry};
 use waybill_store::{self as store, Pool, Timestamp};
 
@@ -42,6 +44,14 @@ pub struct RowEvent {
     /// The person who skipped or released the row.
     pub by: Option<String>,
     pub reason: Option<String>,
+    /// What the partner has answered about the row in this file, and their word for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verdict: Option<AnswerResult>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partner_code: Option<String>,
+    /// Their reason. Only the role downloader gets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partner_reason: Option<String>,
     /// The event in words, without its time.
     pub sentence: String,
 }
@@ -79,7 +89,12 @@ pub async fn find(
     for ((record, key), digest) in fitting.iter().zip(digests) {
         let name = destinations.iter().find(|one| one.id == record.destination).map_or("", |one| &one.name);
         let own: Vec<_> = entries.iter().filter(|entry| entry.key == digest).collect();
-        found.extend(told(record, name, key, &own));
+        let mut verdicts = HashMap::new();
+        let jobs: Vec<_> = own.iter().flat_map(|entry| &entry.carriers).map(|carrier| carrier.job).collect();
+        for job in jobs {
+            verdicts.insert(job, answers::verdict_of_row(pool, job, digest).await?);
+        }
+        found.extend(told(record, name, key, &own, &verdicts));
     }
     found.sort_by_key(|row| row.is_retired);
     if found.is_empty() { Err(not_found(&all, !fitting.is_empty())) } else { Ok(found) }
@@ -101,7 +116,13 @@ fn not_found(records: &[Record], has_fitted: bool) -> OperationError {
     OperationError::not_found(code, Message::new(text))
 }
 
-fn told(record: &Record, destination_name: &str, key: &Key, entries: &[&RowEntry]) -> Option<FoundRow> {
+fn told(
+    record: &Record,
+    destination_name: &str,
+    key: &Key,
+    entries: &[&RowEntry],
+    verdicts: &HashMap<Uuid, VerdictOfRow>,
+) -> Option<FoundRow> {
     let mut history = Vec::new();
     let mut releases = BTreeSet::new();
     for entry in entries {
@@ -126,6 +147,7 @@ fn told(record: &Record, destination_name: &str, key: &Key, entries: &[&RowEntry
     )];
     let deliveries = history.iter().filter(|event| event.state == RowState::Delivered).count();
     let arrived_twice = has_arrived_twice(entries);
+    sentences.extend(answer.job.and_then(|job| verdict_in_words(verdicts.get(&job)?)));
     if arrived_twice {
         sentences.push("It has arrived twice, and nobody had asked for that. Tell the partner.".to_owned());
     } else if deliveries > 1 {
@@ -133,6 +155,12 @@ fn told(record: &Record, destination_name: &str, key: &Key, entries: &[&RowEntry
     }
     sentences.extend((main + 1 < history.len()).then(|| format!("Since then: {}", latest.sentence)));
     sentences.extend(record.is_retired.then(|| "The query no longer has this row_key.".to_owned()));
+    for event in &mut history {
+        let Some(verdict) = event.job.and_then(|job| verdicts.get(&job)) else { continue };
+        event.sentence.extend(verdict_in_words(verdict).map(|words| format!(" {words}")));
+        (event.verdict, event.partner_code, event.partner_reason) =
+            (verdict.result, verdict.code.clone(), verdict.reason.clone());
+    }
     Some(FoundRow {
         destination: record.destination,
         destination_name: destination_name.to_owned(),
@@ -143,6 +171,19 @@ fn told(record: &Record, destination_name: &str, key: &Key, entries: &[&RowEntry
         arrived_twice,
         history,
     })
+}
+
+fn verdict_in_words(verdict: &VerdictOfRow) -> Option<String> {
+    let says = match verdict.result? {
+        _ if verdict.is_disputed => "has both refused and accepted it",
+        AnswerResult::Received | AnswerResult::PartlyAccepted => {
+            "has the file, and has not said what became of this row"
+        }
+        AnswerResult::Accepted => "accepted it",
+        AnswerResult::Refused => "refused it",
+    };
+    let code = verdict.code.as_ref().map(|code| format!(" ({})", words::bounded(code, 100))).unwrap_or_default();
+    Some(format!("The partner {says}{code}."))
 }
 
 /// A resend, a release, a new version and `send = "all"` repeat a row on purpose.
@@ -184,6 +225,9 @@ fn carried(carrier: &Carrier) -> RowEvent {
         file: carrier.file.clone(),
         by: None,
         reason: None,
+        verdict: None,
+        partner_code: None,
+        partner_reason: None,
         sentence,
     }
 }
@@ -196,5 +240,17 @@ fn decided(state: RowState, decision: &RowDecision) -> RowEvent {
         format!("It was released by {by}, to leave again: “{reason}”.")
     };
     let (by, reason) = (Some(by.clone()), Some(reason.clone()));
-    RowEvent { state, at: *at, job: None, delivery_key: None, file: None, by, reason, sentence }
+    RowEvent {
+        state,
+        at: *at,
+        job: None,
+        delivery_key: None,
+        file: None,
+        by,
+        reason,
+        verdict: None,
+        partner_code: None,
+        partner_reason: None,
+        sentence,
+    }
 }

@@ -5,6 +5,7 @@
 mod find;
 mod keys;
 mod records;
+mod refused;
 mod release;
 mod skip;
 

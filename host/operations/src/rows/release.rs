@@ -11,6 +11,7 @@ use waybill_store::rows::records::{self, Carrier, Fate, Record};
 
 use super::keys::{self, Key, SPELLING};
 use super::records::{record_in_force, records_in_force};
+use super::refused;
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::message::Message;
@@ -30,6 +31,8 @@ pub struct ReleaseRequest<'a> {
     pub key_file: Option<&'a str>,
     /// All rows of this job's file, in place of keys.
     pub job: Option<Uuid>,
+    /// Of the job's rows, only those that the partner has refused.
+    pub only_refused: bool,
     /// Who decides, and why. A dry run has none, and writes nothing.
     pub decision: Option<(String, String)>,
 }
@@ -44,6 +47,9 @@ pub struct ReleasedRows {
     pub unknown_deliveries: BTreeSet<String>,
     /// The named keys that the record does not withhold, each with the values of its columns.
     pub not_withheld: Vec<Vec<String>>,
+    /// With `refused`: sentences about the refused rows that are not among the released.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<String>,
 }
 
 impl ReleasedRows {
@@ -62,6 +68,7 @@ impl ReleasedRows {
             ));
         }
         sentences.extend((!self.not_withheld.is_empty()).then(|| not_withheld(&self.not_withheld)));
+        sentences.extend(self.left_out.iter().cloned());
         sentences.join(" ")
     }
 }
@@ -71,7 +78,17 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
     let ReleaseRequest { tenant, destination, query, job, .. } = request;
     let mut answer = ReleasedRows { destination, dry_run: request.decision.is_none(), ..ReleasedRows::default() };
     let mut plan = Vec::new();
-    match (job, request.keys.is_empty() && request.key_file.is_none()) {
+    let names_no_keys = request.keys.is_empty() && request.key_file.is_none();
+    if request.only_refused {
+        let Some(id) = job.filter(|_| names_no_keys && query.is_none()) else {
+            return Err(OperationError::invalid("name refused rows by their job alone, without keys or a query"));
+        };
+        records_in_force(pool, tenant, destination, None).await?;
+        let decision = request.decision.as_ref().map(|(by, reason)| (by.as_str(), reason.as_str()));
+        (answer.released, answer.left_out) = refused::release(pool, JobRef { tenant, id }, decision).await?;
+        return Ok(answer);
+    }
+    match (job, names_no_keys) {
         (Some(job), true) => {
             for record in records_in_force(pool, tenant, destination, query).await? {
                 let digests = decisions::keys_in_file(pool, record.id, job).await?;
@@ -99,6 +116,9 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
             None => not_withheld(&answer.not_withheld),
         };
         return Err(OperationError::not_found("NoSuchRow", Message::new(format!("Nothing was released. {why}"))));
+    }
+    if let Some(id) = job {
+        refused::require_nothing_accepted(pool, JobRef { tenant, id }, destination).await?;
     }
     if let Some((by, reason)) = &request.decision {
         for (record, digests) in plan {

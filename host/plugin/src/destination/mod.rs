@@ -14,8 +14,9 @@ use std::time::Duration;
 use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
-use waybill_bundle::{DestinationEntry, DestinationVersion, Manifest, SINGLE_QUERY_BUILDERS, SigningKey};
+use waybill_bundle::{DestinationEntry, DestinationVersion, Manifest, PrivateKey, SINGLE_QUERY_BUILDERS};
 use waybill_remote::{Account, Endpoint};
+use waybill_rules::answers::AnswerRules;
 use waybill_rules::calendar::DestinationCalendar;
 use waybill_rules::job::model::Digests;
 use waybill_rules::placeholders::PlaceholderValues;
@@ -51,7 +52,7 @@ pub struct Destination {
     pub(crate) source: Arc<dyn OpenQuery>,
     /// Its builder is known to open one query, once.
     pub(crate) single_query: bool,
-    pub(crate) signing_key: Option<SigningKey>,
+    pub(crate) signing_key: Option<PrivateKey>,
     /// Where the password of its ZIP archives is stored.
     pub zip_password: Option<waybill_remote::SecretRef>,
     /// Set only in the copy that one attempt works with.
@@ -77,6 +78,9 @@ pub struct RevisionDigests {
     digests: Digests,
     /// A manifest with one of these digests differs only in its line ends.
     manifest_spellings: Vec<String>,
+    /// Only a reader that is a file of the bundle has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reader: Option<String>,
 }
 
 impl Destination {
@@ -171,6 +175,11 @@ impl Destination {
         &self.version
     }
 
+    /// How its answers are fetched and tied. It is `None` if its bundle has no reader.
+    pub fn answer_rules(&self) -> Option<&AnswerRules> {
+        self.version.answers.as_ref()
+    }
+
     pub fn is_rehearsed(&self) -> bool {
         self.meter.is_some()
     }
@@ -248,7 +257,11 @@ impl Destination {
         if let Some(all) = &self.version.builders_digest {
             digests.builder.clone_from(all);
         }
-        RevisionDigests { digests, manifest_spellings: self.manifest_spellings.clone() }
+        RevisionDigests {
+            digests,
+            manifest_spellings: self.manifest_spellings.clone(),
+            reader: self.version.reader_digest.clone(),
+        }
     }
 
     /// Describes what a server check must test for this destination.

@@ -16,7 +16,7 @@ use crate::sandbox::component::{self, CheckedComponent, InterfaceVersion};
 use crate::sandbox::engine;
 use waybill_bundle::{
     BundleFacts, BundleFault, BundleIdentity, ComponentBytes, ComponentFile, DESTINATIONS_FILE, Limits, MANIFEST_FILE,
-    Manifest, Part, check_conflicts, parse_destinations, parse_with_files, read_component, read_text,
+    Manifest, Part, World, check_conflicts, parse_destinations, parse_with_files, read_component, read_text,
 };
 
 /// The contents and faults of a bundle.
@@ -33,7 +33,7 @@ pub struct ExaminedBundle {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExaminedComponent {
-    /// `builder` or `destination`.
+    /// `builder`, `destination` or `answers`.
     pub world: &'static str,
     pub file: String,
     pub bytes: usize,
@@ -109,8 +109,9 @@ pub fn examine(directory: &Path, with_destinations: bool) -> Result<ExaminedBund
         }
     };
     examined.problems.extend(manifest.part.map(|part| BundleFault::OnePart { part }));
-    let mut component =
-        |part, file| if manifest.has(part) { examined.component(&engine, directory, file, part) } else { None };
+    let mut component = |part: Part, file| {
+        if manifest.has(part) { examined.component(&engine, directory, file, part.into()) } else { None }
+    };
     let builder = component(Part::Builder, &manifest.builder);
     let destination = component(Part::Destination, &manifest.destination);
     let mut member_builders = BTreeMap::new();
@@ -122,11 +123,13 @@ pub fn examine(directory: &Path, with_destinations: bool) -> Result<ExaminedBund
         member_builders.extend(component(Part::Builder, file).map(|sha256| (file.file.clone(), sha256)));
     }
     member_builders.remove(&manifest.builder.file);
+    let reader =
+        manifest.answers().and_then(|answers| examined.component(&engine, directory, &answers.reader, World::Answers));
     if with_destinations {
         let none = Sha256([0; 32]);
         let (builder, destination) = (builder.unwrap_or(none), destination.unwrap_or(none));
         let described =
-            BundleFacts { manifest: &manifest, spellings, builder, destination, member_builders, directory };
+            BundleFacts { manifest: &manifest, spellings, builder, destination, reader, member_builders, directory };
         match read_text(directory, DESTINATIONS_FILE)
             .and_then(|text| parse_destinations(&text, &described).map_err(BundleFault::Document))
         {
@@ -153,7 +156,7 @@ impl ExaminedBundle {
         engine: &Engine,
         directory: &Path,
         component: &ComponentFile,
-        world: Part,
+        world: World,
     ) -> Option<Sha256> {
         let ComponentBytes { file, bytes, sha256 } = match read_component(directory, component) {
             Ok(read) => read,

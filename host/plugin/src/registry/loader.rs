@@ -12,12 +12,12 @@ use wasmtime::Engine;
 use wasmtime::component::{Component, Linker};
 use waybill_bundle::{
     BundleError, BundleFacts, BundleFault, BundleIdentity, ComponentBytes, DESTINATIONS_FILE, DocumentTexts, Limits,
-    MANIFEST_FILE, Part, parse_destinations, parse_with_files, read_component, read_text,
+    MANIFEST_FILE, Part, World, parse_destinations, parse_with_files, read_component, read_text,
 };
 use waybill_rules::job::facts::Sha256;
 
 use super::settings_check;
-use crate::bundle::{Bundle, MemberBuilder, Prepared};
+use crate::bundle::{Bundle, LoadedReader, MemberBuilder, Prepared};
 use crate::destination::Destination;
 use crate::error::PluginError;
 use crate::sandbox::cache::Cache;
@@ -56,13 +56,19 @@ struct SharedParts {
     cache: Cache,
     builders: Linked<dyn versions::BuilderWorld>,
     destinations: Linked<dyn versions::DestinationWorld>,
+    readers: Linked<dyn versions::AnswersWorld>,
     compilers: rayon::ThreadPool,
     most: Option<Limits>,
 }
 
 impl SharedParts {
     /// Links the host's side of the component's world and version, and stubs for the WASI that it imports.
-    fn linker(&self, component: &Component, world: Part, version: InterfaceVersion) -> wasmtime::Result<Linker<State>> {
+    fn linker(
+        &self,
+        component: &Component,
+        world: World,
+        version: InterfaceVersion,
+    ) -> wasmtime::Result<Linker<State>> {
         let mut linker = Linker::new(&self.engine);
         link::link(&mut linker, world, version)?;
         wasi::define(&mut linker, component, world)?;
@@ -81,6 +87,7 @@ impl Plugins {
                 cache,
                 builders: Linked::new(),
                 destinations: Linked::new(),
+                readers: Linked::new(),
                 compilers,
                 most: settings.most,
             }),
@@ -177,6 +184,7 @@ fn load_bundle(
     let read = |part, file| manifest.has(part).then(|| read_component(directory, file)).transpose();
     let builder = read(Part::Builder, &manifest.builder)?;
     let destination = read(Part::Destination, &manifest.destination)?;
+    let reader = manifest.answers().map(|answers| read_component(directory, &answers.reader)).transpose()?;
     let others = manifest.member_builders().into_iter().map(|file| read_component(directory, file));
     let others: BTreeMap<_, _> =
         others.map(|read| read.map(|read| (read.file.clone(), read))).collect::<Result<_, _>>()?;
@@ -187,6 +195,7 @@ fn load_bundle(
         spellings,
         builder: sha256(&builder),
         destination: sha256(&destination),
+        reader: reader.as_ref().map(|read| read.sha256),
         member_builders: others.iter().map(|read| (read.file.clone(), read.sha256)).collect(),
         directory,
     };
@@ -196,16 +205,16 @@ fn load_bundle(
     };
     let destinations = entries.into_iter().map(|entry| Arc::new(Destination::new(entry, &manifest))).collect();
 
-    let warnings = [&builder, &destination].into_iter().flatten().chain(&others);
+    let warnings = [&builder, &destination, &reader].into_iter().flatten().chain(&others);
     let warnings = warnings.filter_map(|read| frozen_javascript::warning(&read.file, &read.bytes)).collect();
     let link_builder = |read: ComponentBytes| {
         let file = read.file.clone();
         shared.builders.get_or_link(read.sha256, || {
-            let (compiled, version) = shared.compile(read, Part::Builder, name, compiling)?;
+            let (compiled, version) = shared.compile(read, World::Builder, name, compiling)?;
             let prepared = shared
-                .linker(&compiled, Part::Builder, version)
+                .linker(&compiled, World::Builder, version)
                 .and_then(|linker| versions::builder(version, linker.instantiate_pre(&compiled)?));
-            prepared.map_err(|error| types_differ(&file, Part::Builder, &error))
+            prepared.map_err(|error| types_differ(&file, World::Builder, &error))
         })
     };
     let builder = builder.map(link_builder).transpose()?;
@@ -220,14 +229,15 @@ fn load_bundle(
     let destination = destination
         .map(|read| {
             shared.destinations.get_or_link(read.sha256, || {
-                let (compiled, version) = shared.compile(read, Part::Destination, name, compiling)?;
+                let (compiled, version) = shared.compile(read, World::Destination, name, compiling)?;
                 let prepared = shared
-                    .linker(&compiled, Part::Destination, version)
+                    .linker(&compiled, World::Destination, version)
                     .and_then(|linker| versions::destination(version, linker.instantiate_pre(&compiled)?));
-                prepared.map_err(|error| types_differ(&manifest.destination.file, Part::Destination, &error))
+                prepared.map_err(|error| types_differ(&manifest.destination.file, World::Destination, &error))
             })
         })
         .transpose()?;
+    let reader = reader.map(|read| shared.link_reader(read, name, compiling)).transpose()?;
     let bundle = Bundle {
         directory: name.to_owned(),
         partner: manifest.partner.clone(),
@@ -240,12 +250,13 @@ fn load_bundle(
             builder,
             destination,
             member_builders,
+            reader,
         },
     };
     Ok((bundle, DocumentTexts { manifest: text, destinations: destinations_text.unwrap_or_default() }))
 }
 
-fn types_differ(file: &str, world: Part, error: &wasmtime::Error) -> BundleFault {
+fn types_differ(file: &str, world: World, error: &wasmtime::Error) -> BundleFault {
     let chain: Vec<String> = error.chain().map(|cause| component::one_line(&cause.to_string())).collect();
     BundleFault::Component {
         file: file.to_owned(),
@@ -258,10 +269,27 @@ fn types_differ(file: &str, world: Part, error: &wasmtime::Error) -> BundleFault
 }
 
 impl SharedParts {
+    fn link_reader(
+        &self,
+        read: ComponentBytes,
+        bundle: &str,
+        compiling: Compiling,
+    ) -> Result<LoadedReader, BundleFault> {
+        let (file, sha256) = (read.file.clone(), read.sha256);
+        let world = self.readers.get_or_link(sha256, || {
+            let (compiled, version) = self.compile(read, World::Answers, bundle, compiling)?;
+            let prepared = self
+                .linker(&compiled, World::Answers, version)
+                .and_then(|linker| versions::answers(linker.instantiate_pre(&compiled)?));
+            prepared.map_err(|error| types_differ(&file, World::Answers, &error))
+        })?;
+        Ok(LoadedReader { world, sha256, meanings: Arc::default() })
+    }
+
     fn compile(
         &self,
         read: ComponentBytes,
-        world: Part,
+        world: World,
         bundle: &str,
         compiling: Compiling,
     ) -> Result<(Component, InterfaceVersion), BundleFault> {

@@ -1,32 +1,29 @@
 //! The last step of loading: asks the plugins which settings they read, and has them check those of each destination.
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use futures::future::BoxFuture;
 use uuid::Uuid;
 use waybill_rules::job::model::ClaimedJob;
 
+use super::reader_check::{self, BOUNDS, store};
 use crate::bundle::{Bundle, plugin_job};
 use crate::destination::Destination;
 use crate::destination::job_inputs::JobInputs;
 use crate::destination::sealing::entry_name;
 use crate::sandbox::bindings::settings::Declaration;
-use crate::sandbox::call::{Bounds, run};
+use crate::sandbox::call::run;
 use crate::sandbox::call_error::CallError;
 use crate::sandbox::declarations::Declarations;
-use crate::sandbox::measure::Usage;
+use crate::sandbox::measure::Meter;
 use crate::sandbox::versions::Configurable;
-use crate::sandbox::worlds::{CallIdentity, State};
 use waybill_bundle::{BundleFault, DocumentTexts, Member, Part};
-
-/// The timeout is short, because other bundles wait to be loaded.
-const BOUNDS: Bounds<'static> =
-    Bounds { timeout: Duration::from_secs(20), limit: "at load, whatever call_seconds says", stop: None };
 
 /// The name of a setting, and what is wrong with it.
 type SettingFault = (String, String);
 
 pub(crate) async fn check(mut bundle: Bundle, texts: &DocumentTexts) -> Result<Bundle, BundleFault> {
+    reader_check::check(&mut bundle, texts).await?;
     let of_part = async |part| declared(&bundle, plugin(&bundle, part), file(&bundle, part)).await;
     bundle.prepared.declarations =
         Declarations { builder: of_part(Part::Builder).await?, destination: of_part(Part::Destination).await? };
@@ -82,6 +79,34 @@ impl Bundle {
         // One builder that takes the setting is enough here. Each member is then checked with what it really gets.
         let fault = own.fault(name, value)?;
         of_members.map(|builder| &builder.declarations).all(|one| one.fault(name, value).is_some()).then_some(fault)
+    }
+
+    /// What the plugins have against the manifest's own options, as every destination would get them that overrides
+    /// none. A fault that an operator's additions could cure, such as a missing setting, is not reported.
+    pub fn check_options<'a>(&'a self, texts: &'a DocumentTexts) -> BoxFuture<'a, Result<(), BundleFault>> {
+        Box::pin(async move {
+            let destination = self.sample_destination(Meter::default());
+            let is_set = |name: &str| self.manifest.options.contains_key(name);
+            let has_members = !self.manifest.members().is_empty();
+            for plugin in Part::ALL.into_iter().filter(|_| !has_members).filter_map(|part| plugin(self, part)) {
+                match try_plugin(self, plugin, &destination).await {
+                    Err((name, what)) if is_set(&name) => return Err(texts.setting_fault(0, &name, what)),
+                    Ok(()) | Err(_) => {}
+                }
+            }
+            for (position, member) in self.manifest.members().iter().enumerate() {
+                match try_member(self, &destination, member).await {
+                    Err((name, what)) if member.options.contains_key(&name) => {
+                        return Err(texts.member_fault(position, &name, about(member, &what)));
+                    }
+                    Err((name, what)) if is_set(&name) => {
+                        return Err(texts.setting_fault(0, &name, about(member, &what)));
+                    }
+                    Ok(()) | Err(_) => {}
+                }
+            }
+            Ok(())
+        })
     }
 
     /// What is wrong with one of a member's own options.
@@ -226,17 +251,6 @@ fn file(bundle: &Bundle, part: Part) -> &str {
         Part::Builder => &bundle.manifest.builder.file,
         Part::Destination => &bundle.manifest.destination.file,
     }
-}
-
-fn store(bundle: &Bundle, call: &'static str) -> wasmtime::Store<State> {
-    let identity =
-        CallIdentity { partner: bundle.partner.as_str().into(), call, job: Uuid::nil(), attempt: Uuid::nil() };
-    bundle.store(State::new(
-        identity,
-        time::OffsetDateTime::UNIX_EPOCH,
-        bundle.manifest.limits.memory_bytes(),
-        Usage::new(call, None),
-    ))
 }
 
 fn sample_job(destination: &Destination) -> ClaimedJob {

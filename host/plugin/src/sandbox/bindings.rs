@@ -1,9 +1,9 @@
-//! The bindings of both worlds, generated from the newest version of the plugin interface in `wit/`. Earlier versions
+//! The bindings of all worlds, generated from the newest version of the plugin interface in `wit/`. Earlier versions
 //! generate theirs in [`super::versions`]. [`super::worlds::link`] links the imports of every version.
 
 pub(crate) mod builder {
     wasmtime::component::bindgen!({
-        path: "../../wit/0.3.0",
+        path: "../../wit/0.4.0",
         world: "builder",
         imports: { default: async | trappable },
         exports: { default: async },
@@ -18,7 +18,7 @@ pub(crate) mod builder {
 #[expect(clippy::too_many_arguments, reason = "the plugin interface's `deliver`, in generated code")]
 pub(crate) mod destination {
     wasmtime::component::bindgen!({
-        path: "../../wit/0.3.0",
+        path: "../../wit/0.4.0",
         world: "destination",
         imports: { default: async | trappable },
         exports: { default: async },
@@ -32,5 +32,21 @@ pub(crate) mod destination {
     });
 }
 
+pub(crate) mod answers {
+    wasmtime::component::bindgen!({
+        path: "../../wit/0.4.0",
+        world: "answers",
+        imports: { default: async | trappable },
+        exports: { default: async },
+        with: {
+            "waybill:partner/types": super::builder::waybill::partner::types,
+            "waybill:partner/settings": super::builder::waybill::partner::settings,
+            "waybill:partner/log": super::builder::waybill::partner::log,
+            "waybill:partner/input": super::builder::waybill::partner::input,
+        },
+    });
+}
+
+pub(crate) use answers::waybill::partner::findings;
 pub(crate) use builder::waybill::partner::{entropy, input, log, output, settings, source, types};
 pub(crate) use destination::waybill::partner::{evidence, remote};

@@ -10,7 +10,7 @@ use wit_component::{ComponentEncoder, DecodedWasm};
 
 use crate::sandbox::engine;
 use crate::sandbox::worlds::wasi;
-use waybill_bundle::Part;
+use waybill_bundle::World;
 
 /// The package that plugins are written against.
 pub(crate) const PACKAGE: &str = "waybill:partner";
@@ -21,18 +21,20 @@ pub enum InterfaceVersion {
     V0_1_0,
     V0_2_0,
     V0_3_0,
+    V0_4_0,
 }
 
 impl InterfaceVersion {
-    pub const ALL: [Self; 3] = [Self::V0_1_0, Self::V0_2_0, Self::V0_3_0];
+    pub const ALL: [Self; 4] = [Self::V0_1_0, Self::V0_2_0, Self::V0_3_0, Self::V0_4_0];
     /// The version for new plugins.
-    pub const NEWEST: Self = Self::V0_3_0;
+    pub const NEWEST: Self = Self::V0_4_0;
 
     pub const fn name(self) -> &'static str {
         match self {
             Self::V0_1_0 => "0.1.0",
             Self::V0_2_0 => "0.2.0",
             Self::V0_3_0 => "0.3.0",
+            Self::V0_4_0 => "0.4.0",
         }
     }
 
@@ -51,35 +53,37 @@ pub(crate) struct CheckedComponent {
 }
 
 /// The functions that a component of this part must export.
-const fn exports_of(part: Part) -> &'static [&'static str] {
+const fn exports_of(part: World) -> &'static [&'static str] {
     match part {
-        Part::Builder => &["build"],
-        Part::Destination => &["final-name", "baseline", "deliver", "observe"],
+        World::Builder => &["build"],
+        World::Destination => &["final-name", "baseline", "deliver", "observe"],
+        World::Answers => &["meanings", "read-answer"],
     }
 }
 
 /// The interfaces that a component of this part may import.
-const fn interfaces_of(part: Part) -> &'static [&'static str] {
+const fn interfaces_of(part: World) -> &'static [&'static str] {
     match part {
-        Part::Builder => &["types", "settings", "input", "source", "output", "entropy", "log"],
-        Part::Destination => &["types", "settings", "remote", "evidence", "log"],
+        World::Builder => &["types", "settings", "input", "source", "output", "entropy", "log"],
+        World::Destination => &["types", "settings", "remote", "evidence", "log"],
+        World::Answers => &["types", "settings", "input", "findings", "log"],
     }
 }
 
 /// Checks a built file as it is checked when a bundle is loaded, without compiling it.
-pub fn check_component(bytes: Vec<u8>, world: Part) -> Result<(), String> {
+pub fn check_component(bytes: Vec<u8>, world: World) -> Result<(), String> {
     let engine = Engine::new(&engine::config()).map_err(|error| one_line(&error.to_string()))?;
     admit(&engine, bytes, world).map(|_| ())
 }
 
 /// Checks a component's names against its world. The error continues a sentence that begins with the file's name.
-pub(crate) fn admit(engine: &Engine, bytes: Vec<u8>, world: Part) -> Result<CheckedComponent, String> {
+pub(crate) fn admit(engine: &Engine, bytes: Vec<u8>, world: World) -> Result<CheckedComponent, String> {
     // The decoders can panic on a truncated module.
     std::panic::catch_unwind(AssertUnwindSafe(|| admit_unguarded(engine, bytes, world)))
         .unwrap_or_else(|_| Err("is broken and cannot be decoded; build it again".to_owned()))
 }
 
-fn admit_unguarded(engine: &Engine, bytes: Vec<u8>, world: Part) -> Result<CheckedComponent, String> {
+fn admit_unguarded(engine: &Engine, bytes: Vec<u8>, world: World) -> Result<CheckedComponent, String> {
     if Engine::detect_precompiled(&bytes).is_some() || bytes.starts_with(b"\x7fELF") {
         return Err("is precompiled; use the original .wasm, because compiled code cannot be checked".to_owned());
     }
@@ -129,7 +133,7 @@ pub(crate) fn one_line(text: &str) -> String {
     joined.chars().take(400).collect()
 }
 
-fn check_names(component: &[u8], world: Part) -> Result<(InterfaceVersion, Vec<String>), String> {
+fn check_names(component: &[u8], world: World) -> Result<(InterfaceVersion, Vec<String>), String> {
     let decoded = wit_component::decode(component).map_err(|error| unreadable(&first_and_root(error.as_ref())))?;
     let DecodedWasm::Component(resolve, id) = decoded else {
         return Err("is a WIT package, not a component: use the built plugin".to_owned());
@@ -181,20 +185,18 @@ fn version_in(name: &str) -> Result<Option<InterfaceVersion>, String> {
     })
 }
 
-/// The two files of a bundle are easily swapped, and every other message would mislead then.
-fn check_not_swapped(exports: &[String], world: Part) -> Result<(), String> {
-    let other = if world == Part::Builder { Part::Destination } else { Part::Builder };
-    if first_missing(exports, other).is_some() || first_missing(exports, world).is_none() {
-        return Ok(());
-    }
+/// The files of a bundle are easily swapped, and every other message would mislead then.
+fn check_not_swapped(exports: &[String], world: World) -> Result<(), String> {
+    let fits = |world: &World| first_missing(exports, *world).is_none();
+    let Some(other) = World::ALL.into_iter().find(fits).filter(|_| !fits(&world)) else { return Ok(()) };
     Err(format!(
         "is a {} plugin, but partner.toml uses it for [{}]; swap the two files or correct partner.toml",
-        other.name(),
+        other.noun(),
         world.name()
     ))
 }
 
-fn check_exports(exports: &[String], world: Part, version: InterfaceVersion) -> Result<(), String> {
+fn check_exports(exports: &[String], world: World, version: InterfaceVersion) -> Result<(), String> {
     let Some(missing) = first_missing(exports, world) else { return Ok(()) };
     Err(format!(
         "does not export `{missing}`, which the world `{}` of {PACKAGE} {} requires (it exports {})",
@@ -204,11 +206,11 @@ fn check_exports(exports: &[String], world: Part, version: InterfaceVersion) -> 
     ))
 }
 
-fn first_missing(exports: &[String], world: Part) -> Option<&'static str> {
+fn first_missing(exports: &[String], world: World) -> Option<&'static str> {
     exports_of(world).iter().copied().find(|wanted| !exports.iter().any(|name| name == wanted))
 }
 
-fn check_imports(imports: &[String], world: Part) -> Result<(), String> {
+fn check_imports(imports: &[String], world: World) -> Result<(), String> {
     for name in imports {
         // Names without a package are the world's own types; the linker refuses anything else among them.
         if !name.contains(':') {
@@ -245,7 +247,7 @@ mod tests {
     #[test]
     fn what_is_not_webassembly_is_told() {
         let engine = Engine::default();
-        let refused = |bytes: &[u8]| admit(&engine, bytes.to_vec(), Part::Builder).err().unwrap();
+        let refused = |bytes: &[u8]| admit(&engine, bytes.to_vec(), World::Builder).err().unwrap();
         assert!(refused(b"MZ").contains("not WebAssembly"));
         assert!(refused(b"").contains("not WebAssembly"));
         assert!(refused(b"\x7fELF and more").contains("compiled code"));
@@ -257,14 +259,14 @@ mod tests {
     #[test]
     fn what_is_built_is_checked_as_what_is_loaded() {
         let module = b"\0asm\x01\0\0\0\x05\x05\x02\0\x01\0\x01".to_vec();
-        let error = check_component(module, Part::Builder).unwrap_err();
+        let error = check_component(module, World::Builder).unwrap_err();
         assert!(error.contains("is not a valid module") && error.contains("memories"), "{error}");
     }
 
     #[test]
     fn a_component_without_exports_is_told_what_is_missing() {
         let engine = Engine::default();
-        let error = admit(&engine, b"\0asm\x0d\0\x01\0".to_vec(), Part::Destination).err().unwrap();
+        let error = admit(&engine, b"\0asm\x0d\0\x01\0".to_vec(), World::Destination).err().unwrap();
         assert!(error.contains("`final-name`"), "{error}");
     }
 
@@ -283,22 +285,22 @@ mod tests {
 
     #[test]
     fn swapped_components_are_told_as_such() {
-        let error = check_not_swapped(&names(exports_of(Part::Destination)), Part::Builder).unwrap_err();
+        let error = check_not_swapped(&names(exports_of(World::Destination)), World::Builder).unwrap_err();
         assert!(error.contains("is a destination plugin"), "{error}");
     }
 
     #[test]
     fn an_import_beyond_the_world_is_told_by_name() {
         for (name, world, part) in [
-            ("wasi:http/outgoing-handler@0.2.0", Part::Builder, "WASI"),
-            ("acme:tools/net@1.0.0", Part::Builder, "may import only"),
-            ("waybill:partner/remote@0.1.0", Part::Builder, "does not provide it"),
-            ("waybill:partner/entropy@0.1.0", Part::Destination, "does not provide it"),
+            ("wasi:http/outgoing-handler@0.2.0", World::Builder, "WASI"),
+            ("acme:tools/net@1.0.0", World::Builder, "may import only"),
+            ("waybill:partner/remote@0.1.0", World::Builder, "does not provide it"),
+            ("waybill:partner/entropy@0.1.0", World::Destination, "does not provide it"),
         ] {
             let error = check_imports(&names(&[name]), world).unwrap_err();
             assert!(error.contains(name) && error.contains(part), "{error}");
         }
         let fine = ["job", "waybill:partner/log@0.1.0", "wasi:cli/environment@0.2.9"];
-        assert!(check_imports(&names(&fine), Part::Builder).is_ok());
+        assert!(check_imports(&names(&fine), World::Builder).is_ok());
     }
 }

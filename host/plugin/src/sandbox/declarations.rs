@@ -1,5 +1,7 @@
 //! Checks settings against those that a bundle's plugins and the host declare.
 
+use std::collections::BTreeMap;
+
 use crate::sandbox::bindings::settings::{Declaration, Kind};
 use waybill_bundle::nearest;
 
@@ -70,6 +72,22 @@ impl Declarations {
     fn of_plugins(&self) -> impl Iterator<Item = &Declaration> {
         self.builder.iter().chain(&self.destination).flatten()
     }
+}
+
+/// The first setting of a reader that is unknown, of the wrong type or missing, and what is wrong with it.
+pub(crate) fn reader_fault(declared: &[Declaration], options: &BTreeMap<String, String>) -> Option<(String, String)> {
+    let names: Vec<&str> = declared.iter().map(|one| one.name.as_str()).collect();
+    let fault = |name: &str, value: &str| match (declared.iter().find(|one| one.name == name), nearest(name, &names)) {
+        (Some(one), _) => Some(format!("the reader's setting {name:?} must be {}", mismatch(&one.kind, value.trim())?)),
+        (None, Some(meant)) => Some(format!("the reader has no setting {name:?}; did you mean `{meant}`?")),
+        (None, None) if names.is_empty() => Some(format!("the reader has no settings; remove {name:?}")),
+        (None, None) => Some(format!("the reader has no setting {name:?}; its settings are {}", names.join(", "))),
+    };
+    options.iter().find_map(|(name, value)| Some((name.clone(), fault(name, value)?))).or_else(|| {
+        let name =
+            &declared.iter().find(|one| one.required && options.get(&one.name).is_none_or(String::is_empty))?.name;
+        Some((name.clone(), format!("the reader's setting {name:?} is missing: set it under [answers.options]")))
+    })
 }
 
 fn of_host() -> Vec<Declaration> {

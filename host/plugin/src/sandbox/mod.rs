@@ -14,6 +14,7 @@ pub(crate) mod engine;
 pub(crate) mod exception;
 pub(crate) mod frozen_javascript;
 pub(crate) mod linked;
+pub(crate) mod meanings;
 pub(crate) mod measure;
 pub(crate) mod reported;
 pub(crate) mod resources;

@@ -33,6 +33,7 @@ pub(super) async fn pack(
         member: None,
         part: None,
         rows_read: None,
+        reference: members.iter().find_map(|one| one.reference.clone()),
         file,
         content,
         content_bytes: members.iter().map(|one| one.content_bytes).sum(),

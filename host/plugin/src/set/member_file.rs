@@ -29,11 +29,16 @@ impl SetBuild<'_> {
         let builder = self.bundle.builder_of(data, self.source_wait.clone())?;
         let (origin, draft) = (builder.origin(), self.draft(limit_bytes)?);
         let noting = Arc::new(NotingQueries { source, opened: Mutex::default() });
-        let built = self.bundle.run_builder(builder, destination, self.job, noting.clone(), draft, &self.stop).await?;
+        let (built, reference) =
+            self.bundle.run_builder(builder, destination, self.job, noting.clone(), draft, &self.stop).await?;
         self.handed = built.handed;
         let file = self.sealed(destination, built.file, name, origin, Some(built.rows)).await?;
         let opened = noting.opened.lock().unwrap_or_else(PoisonError::into_inner);
-        Ok(OutgoingFile { rows_read: Some(opened.iter().map(|name| (name.clone(), 0..u64::MAX)).collect()), ..file })
+        Ok(OutgoingFile {
+            rows_read: Some(opened.iter().map(|name| (name.clone(), 0..u64::MAX)).collect()),
+            reference,
+            ..file
+        })
     }
 
     pub(super) async fn sealed(

@@ -367,7 +367,7 @@ fn visibility(inputs: &FindingInputs<'_>, seen: &ServerVisibility) -> Vec<Findin
             )
         });
     }
-    let other_evidence = contract.acknowledgment.is_some()
+    let other_evidence = contract.acknowledgment_period().is_some()
         || contract.drop_box.is_some()
         || contract.publishes_whole
         || contract.name_and_size_identify;
@@ -404,6 +404,10 @@ fn assurances(contract: &Contract) -> Vec<Finding> {
     }
     if contract.collects {
         found.push(not_shown("collects", "they say that they may take files at once, which we cannot test"));
+    }
+    if contract.auxiliary.iter().any(|file| file.removed_within().is_some()) {
+        let sentence = "they say that they remove a trigger only once they have taken its file, which we cannot test";
+        found.push(not_shown("removed_within_seconds", sentence));
     }
     if let Some(settle) = contract.settle {
         found.push(not_shown(

@@ -1,10 +1,12 @@
 //! Rules about acknowledgments that several crates share: when a file's name ties it to a delivery, and what follows
-//! from a refusal that only a plugin has read.
+//! from a reader's answer, or from a refusal that only a destination plugin has read.
 
 use serde::Deserialize;
 
 use super::evidence::{A_VALUE, Acknowledged, Receipt};
 use super::names::{NamePattern, Parts};
+use super::on_record::AttemptOnRecord;
+use crate::answers::AnswerResult;
 
 /// Begins [`Acknowledged::reason`] of an answer that a plugin read, and not the host.
 const READ_BY_PLUGIN: &str = "[read by the plugin]";
@@ -50,6 +52,18 @@ impl ReportedAnswer {
 }
 
 impl Receipt {
+    /// Adds a reader's answer or a removed trigger. What speaks against the delivery stays first, and the word that says most
+    /// follows it.
+    pub fn count_answer(&mut self, answer: Acknowledged) {
+        self.acknowledgments.push(answer);
+        self.acknowledgments.sort_by_key(|one| match AnswerResult::from_code(&one.says) {
+            Some(AnswerResult::Refused) | None => 0,
+            Some(AnswerResult::PartlyAccepted) => 1,
+            Some(AnswerResult::Accepted) => 2,
+            Some(AnswerResult::Received) => 3,
+        });
+    }
+
     /// Adds a refusal that the plugin reported to the receipt's answers, so that it holds back Completed like one that the host read.
     /// A plugin's word can only speak against a delivery. `old_answers` are the files from before the attempt, which a plugin cannot
     /// tell from new ones.
@@ -72,6 +86,22 @@ impl Receipt {
 }
 
 impl Acknowledged {
+    /// What the file `name` says of exactly this attempt. It has no reason, because a partner's words may be content.
+    pub fn of_attempt(attempt: &AttemptOnRecord, name: String, result: AnswerResult) -> Self {
+        let (key, id) = (attempt.job.delivery_key.clone(), attempt.job.attempt.to_string());
+        Self { name, says: result.code().to_owned(), key: Some(key), attempt: Some(id), sha256: None, reason: None }
+    }
+
+    /// True if the partner says that it has the file, whatever it has decided about the rows.
+    pub fn proves_arrival(&self) -> bool {
+        AnswerResult::from_code(&self.says).is_some_and(|result| result != AnswerResult::Refused)
+    }
+
+    /// True if the partner says no more than that the file has arrived.
+    pub fn is_only_a_receipt(&self) -> bool {
+        self.says == AnswerResult::Received.code()
+    }
+
     /// The plugin's remarks, which may be empty, if [`Receipt::count_reported_refusal`] added this answer.
     pub fn read_by_plugin(&self) -> Option<&str> {
         self.reason.as_deref()?.strip_prefix(READ_BY_PLUGIN).map(str::trim_start)
@@ -83,6 +113,18 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_readers_answer_takes_its_place_behind_what_speaks_against_the_delivery() {
+        let attempt = crate::job::on_record::tests::attempt("", Vec::new());
+        let mut receipt = Receipt::default();
+        for result in AnswerResult::ALL {
+            receipt.count_answer(Acknowledged::of_attempt(&attempt, "a".to_owned(), result));
+        }
+        let order: Vec<_> =
+            receipt.acknowledgments.iter().map(|one| (one.says.as_str(), one.proves_arrival())).collect();
+        assert_eq!(order, [("refused", false), ("partly_accepted", true), ("accepted", true), ("received", true)]);
+    }
 
     #[test]
     fn only_a_new_refusal_of_this_attempt_counts() {

@@ -82,9 +82,9 @@ pub struct Contract {
 #[serde(deny_unknown_fields)]
 pub struct Acknowledgment {
     /// Name pattern of the file whose bytes the expressions below read.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "acknowledgment_name", skip_serializing_if = "Option::is_none")]
     pub name: Option<NamePattern>,
-    /// Regular expression over its bytes that means accepted. Named groups `key`, `attempt`, `sha256` capture what it names.
+    /// Regular expression over its bytes that means accepted. Named groups, such as `key`, capture what it names.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accept: Option<String>,
     /// Like `accept`, for a file that means refused.
@@ -92,10 +92,10 @@ pub struct Acknowledgment {
     /// Like `accept`, for a file that means that the partner had this delivery before.
     pub duplicate: Option<String>,
     /// Name pattern of a file that means accepted by being there.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "acknowledgment_name", skip_serializing_if = "Option::is_none")]
     pub accept_name: Option<NamePattern>,
     /// Name pattern of a file that means refused by being there.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "acknowledgment_name", skip_serializing_if = "Option::is_none")]
     pub refuse_name: Option<NamePattern>,
     /// How long after a delivery an acknowledgment may come.
     #[serde(with = "required_seconds", rename = "period_seconds")]
@@ -142,6 +142,12 @@ impl Contract {
         self.listing_hidden || self.drop_box.is_some()
     }
 
+    /// How long after a delivery the partner may acknowledge it, by a file or by removing a trigger.
+    pub fn acknowledgment_period(&self) -> Option<Duration> {
+        let removals = self.auxiliary.iter().filter_map(Auxiliary::removed_within);
+        removals.chain(self.acknowledgment.as_ref().map(|acknowledgment| acknowledgment.period)).max()
+    }
+
     pub fn concessions(&self) -> Vec<Concession<'_>> {
         const USUAL: &str = "its checksum, or the other evidence in the contract";
         [
@@ -183,15 +189,52 @@ impl Acknowledgment {
 
 /// One file beside the data file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(from = "WrittenAuxiliary", into = "WrittenAuxiliary")]
 pub struct Auxiliary {
     pub name: NamePattern,
     /// A trigger: the partner acts on it, so an unconfirmed one leaves the outcome unknown.
-    #[serde(default)]
     pub trigger: bool,
     /// Lies there before the data file is published, or the host does not publish. Never together with `trigger`.
-    #[serde(default)]
     pub before_publish: bool,
+}
+
+impl Auxiliary {
+    /// Set if the partner removes this trigger once it has taken the data file, and says how long that may take.
+    pub const fn removed_within(&self) -> Option<Duration> {
+        self.name.removed_within
+    }
+}
+
+/// An [`Auxiliary`] as the manifest and the record have it.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename = "Auxiliary", expecting = "struct Auxiliary")]
+struct WrittenAuxiliary {
+    name: NamePattern,
+    #[serde(default)]
+    trigger: bool,
+    #[serde(default)]
+    before_publish: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    removed_within_seconds: Option<u64>,
+}
+
+impl From<WrittenAuxiliary> for Auxiliary {
+    fn from(WrittenAuxiliary { mut name, trigger, before_publish, removed_within_seconds }: WrittenAuxiliary) -> Self {
+        name.removed_within = removed_within_seconds.map(Duration::from_secs);
+        Self { name, trigger, before_publish }
+    }
+}
+
+impl From<Auxiliary> for WrittenAuxiliary {
+    fn from(Auxiliary { name, trigger, before_publish }: Auxiliary) -> Self {
+        let removed_within_seconds = name.removed_within.map(|within| within.as_secs());
+        Self { name, trigger, before_publish, removed_within_seconds }
+    }
+}
+
+fn acknowledgment_name<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<NamePattern>, D::Error> {
+    let text = Option::<String>::deserialize(deserializer)?;
+    text.map(|text| NamePattern::parse_acknowledgment(&text).map_err(serde::de::Error::custom)).transpose()
 }
 
 mod seconds {

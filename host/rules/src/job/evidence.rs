@@ -159,7 +159,7 @@ pub struct Receipt {
     /// Before sending: an older answer under the very name that this delivery's will have.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub old_answer: Option<Listing>,
-    /// Trigger files whose upload is not confirmed, as a later look saw them.
+    /// Trigger files whose upload is not confirmed or whose removal would be a receipt, as a later look saw them.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub triggers: Vec<Listing>,
     /// Of a link that made the final name: whether the server confirmed that we removed the temporary one. False: it was gone, or
@@ -204,7 +204,8 @@ pub struct AuxiliaryPut {
 pub struct Acknowledged {
     /// The file that carries it.
     pub name: String,
-    /// `accepted`, `refused`, `duplicate`.
+    /// `accepted`, `refused` or `duplicate`. A reader's answer may also say `received` or `partly_accepted`, and a removed
+    /// trigger says `received`.
     pub says: String,
     /// What the expression captured, or what the file's name can only mean.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -5,6 +5,10 @@
 //! run of characters but `/`. A pattern without `*` mints names; any pattern can be matched against.
 //! Names are relative to the destination's directory; `..`, absolute paths and control characters do not exist.
 
+mod quoting;
+
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 /// A word in braces.
@@ -25,6 +29,8 @@ enum Piece {
     Text(String),
     Placeholder(Placeholder),
     Any,
+    /// A run of digits, in the name of an acknowledgment.
+    Serial,
 }
 
 /// A parsed name pattern.
@@ -33,6 +39,8 @@ enum Piece {
 pub struct NamePattern {
     text: String,
     pieces: Vec<Piece>,
+    /// Only the name of a trigger has one. It is kept here because the fields of `Auxiliary` are released.
+    pub(super) removed_within: Option<Duration>,
 }
 
 /// What the placeholders of a pattern stand for.
@@ -94,7 +102,7 @@ impl TryFrom<String> for NamePattern {
         if !rest.is_empty() {
             pieces.push(Piece::Text(rest.to_owned()));
         }
-        Ok(Self { text, pieces })
+        Ok(Self { text, pieces, removed_within: None })
     }
 }
 
@@ -116,6 +124,10 @@ impl NamePattern {
         Self::try_from(text.to_owned())
     }
 
+    pub(crate) fn as_str(&self) -> &str {
+        &self.text
+    }
+
     /// True if names of different attempts differ.
     pub fn names_the_attempt(&self) -> bool {
         self.pieces.contains(&Piece::Placeholder(Placeholder::Attempt))
@@ -130,6 +142,17 @@ impl NamePattern {
     /// True if a name that the pattern stands for can be about this delivery key only: the key is in it, by itself or within the
     /// final name, and no star beside it leaves room for a longer one (`{key}.*` of `A-7` is also `A-7.1.ok`).
     pub fn ties_the_key(&self, parts: Parts<'_>) -> bool {
+        self.carries(parts, |placeholder| match placeholder {
+            Placeholder::Key | Placeholder::Final => true,
+            Placeholder::FinalStem | Placeholder::FinalName | Placeholder::FinalNameStem => {
+                !parts.key.is_empty() && placeholder.stands_for(parts).contains(parts.key)
+            }
+            Placeholder::Attempt | Placeholder::FinalExtension => false,
+        })
+    }
+
+    /// True if it has a placeholder that is `wanted`, and no star shares a folder's or the file's name with one.
+    fn carries(&self, parts: Parts<'_>, wanted: impl Fn(Placeholder) -> bool) -> bool {
         let (mut folder, mut starred, mut keyed) = (0, Vec::new(), Vec::new());
         for piece in &self.pieces {
             let value = piece.stands_for(parts);
@@ -137,11 +160,8 @@ impl NamePattern {
             folder = *within.end();
             match piece {
                 Piece::Any => starred.push(folder),
-                Piece::Placeholder(Placeholder::Key | Placeholder::Final) => keyed.extend(within),
-                Piece::Placeholder(Placeholder::FinalStem | Placeholder::FinalName | Placeholder::FinalNameStem) => {
-                    keyed.extend(within.filter(|_| !parts.key.is_empty() && value.contains(parts.key)));
-                }
-                Piece::Text(_) | Piece::Placeholder(_) => {}
+                Piece::Placeholder(placeholder) if wanted(*placeholder) => keyed.extend(within),
+                Piece::Text(_) | Piece::Placeholder(_) | Piece::Serial => {}
             }
         }
         !keyed.is_empty() && !keyed.iter().any(|folder| starred.contains(folder))
@@ -160,7 +180,7 @@ impl NamePattern {
         for piece in &self.pieces {
             match piece {
                 Piece::Text(text) => name.push_str(text),
-                Piece::Any => return Err(NameError::NotOneName { pattern: self.text.clone() }),
+                Piece::Any | Piece::Serial => return Err(NameError::NotOneName { pattern: self.text.clone() }),
                 Piece::Placeholder(placeholder) => name.push_str(placeholder.stands_for(parts)),
             }
         }
@@ -181,7 +201,7 @@ impl NamePattern {
             }
         }
         let text = pieces.iter().map(|piece| if let Piece::Text(text) = piece { text } else { "*" }).collect();
-        Self { text, pieces }
+        Self { text, pieces, removed_within: None }
     }
 
     /// True if it stands for no name at all, as the folder of names without one.
@@ -191,6 +211,9 @@ impl NamePattern {
 
     /// True if the name is one that the pattern stands for, or that of the directory itself. One that no file may have is none.
     pub fn matches(&self, name: &str, parts: Parts<'_>) -> bool {
+        if self.names_the_serial() {
+            return check_name(name).is_ok() && !self.serials_in(name, parts).is_empty();
+        }
         (name.is_empty() || check_name(name).is_ok()) && matches_pieces(&self.pieces, name, parts)
     }
 }
@@ -209,6 +232,8 @@ impl Piece {
             Self::Text(text) => text,
             Self::Placeholder(placeholder) => placeholder.stands_for(parts),
             Self::Any => "",
+            // It is an example. Names are matched around the number, never against this.
+            Self::Serial => "1",
         }
     }
 }

@@ -114,13 +114,12 @@ impl Recorded {
 
     /// How long an answer is waited for: the longer of what was agreed then and now.
     pub fn acknowledgment_period(&self) -> Option<Duration> {
-        let agreed = [&self.then, &self.now].into_iter().filter_map(|contract| contract.acknowledgment.as_ref());
-        agreed.map(|acknowledgment| acknowledgment.period).max()
+        self.then.acknowledgment_period().max(self.now.acknowledgment_period())
     }
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use time::OffsetDateTime;
     use uuid::Uuid;
 
@@ -129,7 +128,7 @@ mod tests {
 
     const NOW: &str = "digest of now";
 
-    fn attempt(contract: &str, evidence: Vec<Evidence>) -> AttemptOnRecord {
+    pub fn attempt(contract: &str, evidence: Vec<Evidence>) -> AttemptOnRecord {
         let digest = |of: &str| of.to_owned();
         AttemptOnRecord {
             job: ClaimedJob {
@@ -165,7 +164,7 @@ mod tests {
         }
     }
 
-    fn baseline(contract: Option<Contract>) -> Evidence {
+    pub fn baseline(contract: Option<Contract>) -> Evidence {
         let look = Listing { at: "a.csv".to_owned(), found: Found::Absent, sha256: None, hashed_by: None };
         Evidence::Baseline {
             look,

@@ -160,6 +160,7 @@ impl DestinationRules {
     pub fn from_stored(stored: &serde_json::Value) -> serde_json::Result<Self> {
         let mut stored = stored.clone();
         if let Some(table) = stored.as_object_mut() {
+            table.remove("answers");
             table.remove("calendar");
             table.remove("keeping");
             table.remove("rows");

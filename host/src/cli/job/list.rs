@@ -146,7 +146,8 @@ pub(super) fn listed(jobs: &[JobSummary], zone: &Zone, wide: bool) -> String {
 }
 
 fn state(job: &JobSummary) -> String {
-    let answer = job.answer.as_ref().map(|answer| format!(", {}", answer.kind.verb())).unwrap_or_default();
+    let answer = job.result().or(job.answer.as_ref().map(|answer| answer.kind.verb()));
+    let answer = answer.map(|words| format!(", {words}")).unwrap_or_default();
     let order = if job.awaits_standing_order { ", awaits a standing order" } else { "" };
     format!("{}{answer}{order}{}", job.state, if job.alert.is_some() { " (ALERT)" } else { "" })
 }

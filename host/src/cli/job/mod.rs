@@ -2,6 +2,7 @@
 //!
 //! Each command has a file. It turns its arguments into a request for `waybill_api`, and prints the answer.
 
+mod answers;
 mod cancel;
 mod cancel_many;
 mod correct;
@@ -55,6 +56,12 @@ Exit code 0: explained; 3: no such job.")]
     #[command(after_help = "Example:\n  waybill job receipt PO-4711\n\n\
 Exit code 0: printed; 3: no such job; 4: no delivery is recorded.")]
     Receipt(OneJob),
+    /// List the partner's answers to a job, and the rows that they have not accepted.
+    ///
+    /// The rows' keys and reasons need the role downloader, and seeing them is recorded in the audit.
+    #[command(after_help = "Example:\n  waybill job answers PAY-0612 --as ada@example.com\n\n\
+Exit code 0: listed, even if there are none; 3: no such job.")]
+    Answers(answers::Answers),
     /// Print all that is recorded about a job, with its evidence, as JSON.
     #[command(after_help = "Example:\n  waybill job history PO-4711 > history.json")]
     History(OneJob),
@@ -227,6 +234,7 @@ impl JobCommand {
             Self::ReplaceUnsent(command) => Box::pin(command.run(backend, output)).await,
             Self::Reconcile(command) => Box::pin(command.run(backend, output)).await,
             Self::Correct(command) => Box::pin(command.run(backend, output)).await,
+            Self::Answers(command) => Box::pin(command.run(backend, output)).await,
             Self::Files(target) => Box::pin(kept::list(backend, target, output)).await,
             Self::Preview(command) => Box::pin(command.run(backend, output)).await,
             Self::Download(command) => Box::pin(command.run(backend, output)).await,

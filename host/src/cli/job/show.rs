@@ -3,6 +3,7 @@
 use waybill_api::requests::job_reads;
 use waybill_operations::explain::{arrived_twice, row_counts};
 use waybill_operations::jobs::JobSummary;
+use waybill_operations::standing;
 
 use crate::cli::arguments::OneJob;
 use crate::cli::backend::Backend;
@@ -45,6 +46,8 @@ pub(super) async fn show(backend: &Backend, target: OneJob, output: Output) -> a
         if let Some(answer) = &shown.answer {
             lines.push(format!("partner       {}", answer.in_few_words()));
         }
+        let standing = shown.standing.as_ref().filter(|standing| standing.result.is_some());
+        lines.extend(standing.map(|standing| format!("result        {}", standing::sentences(standing))));
         if let Some(awaited) = &shown.awaited {
             lines.push(format!("partner       {awaited}"));
         }

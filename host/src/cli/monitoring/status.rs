@@ -162,9 +162,10 @@ fn row(file: &DueFile, date: &str, zone: &Zone) -> [String; 4] {
     let state = match (file.state, file.delivered_at, &file.why) {
         (FileState::Delivered, Some(at), _) => {
             format!(
-                "Delivered {}{}",
+                "Delivered {}{}{}",
                 clock(at),
-                if file.deadline.is_some_and(|deadline| at > deadline) { ", late" } else { "" }
+                if file.deadline.is_some_and(|deadline| at > deadline) { ", late" } else { "" },
+                file.standing.as_ref().map(|standing| format!(", {}", standing.summary)).unwrap_or_default()
             )
         }
         (FileState::Planned, ..) | (_, _, None) => label(file.state).to_owned(),

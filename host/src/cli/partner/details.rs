@@ -4,6 +4,7 @@ use serde_json::json;
 use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::partners::ShowSetup;
 use waybill_api::requests::schedules::{ListSchedules, ScheduleSummary};
+use waybill_operations::answers::AnswerFolder;
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::destinations::status_word;
 use waybill_operations::partners::{DestinationSetup, KeyFacts};
@@ -82,6 +83,9 @@ fn in_words(
         fact("Expected", expected);
     }
     for (label, words) in profile.keeping.in_words() {
+        fact(label, &words);
+    }
+    for (label, words) in profile.answers.iter().flat_map(AnswerFolder::in_words) {
         fact(label, &words);
     }
     fact("Contract", &profile.contract.join("\n"));

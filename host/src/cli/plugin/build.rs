@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use sha2::Digest as _;
-use waybill_bundle::{Part, repinned};
+use waybill_bundle::{World, repinned};
 use waybill_plugin::check_component;
 use waybill_rules::job::facts::Sha256;
 
@@ -33,7 +33,7 @@ Examples:
   waybill plugin build partners/acme
   waybill plugin build partners/acme --whole
 
-The sources are in the directories `builder` and `destination`, each with a Cargo.toml (Rust), a package.json (JavaScript) or a \
+The sources are in the directories `builder`, `destination` and `answers`, each with a Cargo.toml (Rust), a package.json (JavaScript) or a \
 requirements.txt (Python). The compilers for JavaScript and Python are installed into the tools directory, once per lock file; you \
 can delete it at any time. A part in JavaScript or Python whose sources did not change is not built again; delete its component to \
 force a build. If partner.toml pins a component with `sha256`, the new digest is written there.
@@ -43,7 +43,7 @@ plugin.";
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Build {
-    /// The bundle: a directory with the sources in builder/ and destination/.
+    /// The bundle: a directory with the sources in builder/, destination/ or answers/.
     #[arg(value_name = "DIR")]
     directory: PathBuf,
     /// Where the compilers for JavaScript and Python are installed [default: waybill/tools in the user's cache directory].
@@ -57,7 +57,7 @@ pub(in crate::cli) struct Build {
 /// One part as it was built.
 #[derive(Debug, serde::Serialize)]
 struct Built {
-    part: Part,
+    part: World,
     language: Language,
     file: PathBuf,
     bytes: usize,
@@ -74,13 +74,13 @@ impl Build {
             _ => return not_found(output, &self.directory, "it is not a directory"),
         };
         let mut parts = Vec::new();
-        for part in Part::ALL {
+        for part in World::ALL {
             if let Some(language) = language_of(&directory.join(part.name())) {
                 parts.push((part, language));
             }
         }
         if parts.is_empty() {
-            let why = "it has no sources: neither builder/ nor destination/ has a Cargo.toml, a package.json or a requirements.txt; create them with `waybill plugin new`";
+            let why = "it has no sources: neither builder/ nor destination/ nor answers/ has a Cargo.toml, a package.json or a requirements.txt; create them with `waybill plugin new`";
             return not_found(output, &self.directory, why);
         }
         let tools = match self.tools {
@@ -195,7 +195,7 @@ fn told(directory: &Path, built: &[Built]) -> String {
 async fn build(
     steps: &Steps,
     directory: &Path,
-    part: Part,
+    part: World,
     language: Language,
     tools: &Path,
 ) -> Result<(tempfile::NamedTempFile, Built), Fault> {
@@ -214,7 +214,7 @@ async fn build(
     let bytes = std::fs::read(file.path()).with_context(|| format!("{} cannot be read", file.path().display()))?;
     let (length, sha256) = (bytes.len(), Sha256(sha2::Sha256::digest(&bytes).into()));
     check_component(bytes, part)
-        .map_err(|why| Fault::Sources { what: format!("the built {} {why}", part.name()), said: String::new() })?;
+        .map_err(|why| Fault::Sources { what: format!("the built {} {why}", part.noun()), said: String::new() })?;
     let built = Built {
         part,
         language,

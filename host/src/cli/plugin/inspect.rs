@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::Context as _;
+use waybill_bundle::{DocumentTexts, MANIFEST_FILE, read_text};
 use waybill_operations::partners::describe;
 use waybill_plugin::{PluginSettings, Plugins, examine};
 
@@ -11,7 +12,7 @@ use super::sources::outdated;
 use crate::cli::output::{Ended, Output};
 
 pub(super) const HELP: &str = "Example:\n  waybill plugin inspect partners/northwind\n\n\
-destinations.toml is checked too, if there is one. Which queries and columns the plugins read is \
+destinations.toml is checked too, if there is one; otherwise the plugins judge the manifest's options. Which queries and columns the plugins read is \
 up to the plugins and not checked here: use `waybill plugin test` for those.\n\n\
 Exit code 0: a host would serve it; 3: no such directory; 4: a host would refuse it.";
 
@@ -56,6 +57,11 @@ impl Inspect {
             let loaded =
                 if operated { plugins.load_one(&directory).await } else { plugins.load_alone(&directory).await };
             warnings.extend(loaded.iter().flat_map(waybill_plugin::Bundle::warnings));
+            if let Some(bundle) = loaded.as_ref().ok().filter(|_| !operated) {
+                let texts =
+                    DocumentTexts { manifest: read_text(&directory, MANIFEST_FILE)?, destinations: String::new() };
+                described.problems.extend(bundle.check_options(&texts).await.err().map(|fault| fault.to_string()));
+            }
             described.problems.extend(loaded.err().map(|refused| refused.fault.to_string()));
         }
         let serves = described.problems.is_empty();

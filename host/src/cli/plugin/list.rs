@@ -11,7 +11,7 @@ use crate::cli::output::{Ended, Output};
 
 pub(super) fn run(output: Output) -> anyhow::Result<Ended> {
     let mut table = Table::new();
-    table.load_style(UTF8_HORIZONTAL_ONLY).set_header(["name", "part", "writes", "SHA-256"]);
+    table.load_style(UTF8_HORIZONTAL_ONLY).set_header(["name", "part", "for", "SHA-256"]);
     let mut document = Vec::new();
     for plugin in &waybill_builtins::ALL {
         let sha256 = Sha256(sha2::Sha256::digest(plugin.module).into()).to_string();
@@ -22,7 +22,7 @@ pub(super) fn run(output: Output) -> anyhow::Result<Ended> {
         }));
     }
     output.answer(&document, || {
-        format!("{table}\nTo use one, write `builtin = \"NAME\"` under [builder] or [destination] in partner.toml.")
+        format!("{table}\nTo use one, write `builtin = \"NAME\"` under [builder], [destination] or [answers] in partner.toml.")
     })?;
     Ok(Ended::Done)
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::ValueEnum;
-use waybill_bundle::Part;
+use waybill_bundle::{Part, World};
 
 use super::template::{self, Language};
 use crate::cli::output::{Ended, Output};
@@ -14,6 +14,7 @@ pub(super) const HELP: &str = "\
 Examples:
   waybill plugin new acme --language python
   waybill plugin new partners/acme --language rust --part destination --partner acme
+  waybill plugin new acme --language rust --part answers
   mkdir acme && cd acme && waybill plugin new . --language rust
 
 Then: waybill plugin build acme && waybill plugin test acme
@@ -28,7 +29,8 @@ pub(in crate::cli) struct New {
     /// The language of its plugins.
     #[arg(long, value_enum)]
     language: Language,
-    /// Which plugins to create. A host serves only a bundle that has both.
+    /// Which plugins to create. A host serves only a bundle that has both. `answers` is a reader of the partner's answers,
+    /// with built-in plugins for the rest.
     #[arg(long, value_enum, default_value_t = Parts::Both)]
     part: Parts,
     /// The partner's name: lower-case letters, digits and hyphens. Default: DIR's name.
@@ -41,6 +43,7 @@ enum Parts {
     Builder,
     Destination,
     Both,
+    Answers,
 }
 
 impl New {
@@ -49,7 +52,7 @@ impl New {
         let parts: &[Part] = match self.part {
             Parts::Builder => &[Part::Builder],
             Parts::Destination => &[Part::Destination],
-            Parts::Both => &Part::ALL,
+            Parts::Both | Parts::Answers => &Part::ALL,
         };
         let partner = self.partner.or_else(|| name_of(&directory)).unwrap_or_default();
         let refused = if is_usable(&partner) {
@@ -64,11 +67,15 @@ impl New {
             output.answer(&document, || format!("Refused: {why}"))?;
             return Ok(Ended::Refused);
         }
-        let files = template::files(&partner, self.language, parts)?;
+        let (files, worlds) = if matches!(self.part, Parts::Answers) {
+            (template::reader_files(&partner, self.language)?, vec![World::Answers])
+        } else {
+            (template::files(&partner, self.language, parts)?, parts.iter().copied().map(World::from).collect())
+        };
         write_whole(&directory, &files)?;
         let shown = directory.display().to_string();
         let document = serde_json::json!({
-            "bundle": directory, "outcome": "Created", "partner": partner, "language": self.language, "parts": parts,
+            "bundle": directory, "outcome": "Created", "partner": partner, "language": self.language, "parts": worlds,
             "files": files.keys().collect::<Vec<_>>(),
         });
         output.answer(&document, || told(&shown, &files, parts))?;

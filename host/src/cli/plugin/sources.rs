@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use waybill_bundle::{Manifest, Part};
+use waybill_bundle::{Manifest, World};
 
 use super::template::Language;
 
@@ -27,17 +27,19 @@ pub(super) fn outdated(bundle: &Path) -> Vec<String> {
         .and_then(waybill_rules::text::from_file)
         .ok()
         .and_then(|text| Manifest::parse(&text).ok());
-    for part in Part::ALL {
+    for part in World::ALL {
         let (sources, component) = (bundle.join(part.name()), part.component());
-        let named = manifest.as_ref().map(|manifest| match part {
-            Part::Builder => &manifest.builder,
-            Part::Destination => &manifest.destination,
+        let named = manifest.as_ref().and_then(|manifest| match part {
+            World::Builder => Some(&manifest.builder),
+            World::Destination => Some(&manifest.destination),
+            World::Answers => manifest.answers().map(|answers| &answers.reader),
         });
         let is_a_members = manifest.iter().flat_map(Manifest::member_builders).any(|one| one.file == component);
         if named.and_then(waybill_bundle::ComponentFile::builtin).is_some() && !is_a_members {
             if bundle.join(component).exists() {
                 said.push(format!(
-                    "{component} is not used; to use it, remove `builtin` under [{part}] in partner.toml"
+                    "{component} is not used; to use it, remove `builtin` under [{}] in partner.toml",
+                    part.name()
                 ));
             }
             continue;
@@ -58,7 +60,7 @@ pub(super) fn outdated(bundle: &Path) -> Vec<String> {
 
 /// The components of an earlier build that are there.
 pub(super) fn built_before(bundle: &Path) -> Vec<&'static str> {
-    Part::ALL.map(Part::component).into_iter().filter(|component| bundle.join(component).is_file()).collect()
+    World::ALL.map(World::component).into_iter().filter(|component| bundle.join(component).is_file()).collect()
 }
 
 fn newest(directory: &Path) -> Option<SystemTime> {

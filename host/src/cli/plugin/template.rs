@@ -26,10 +26,12 @@ macro_rules! files {
 
 type Files = &'static [(&'static str, &'static str)];
 
-const INTERFACE: Files = files!("wit/0.3.0/": "partner.wit");
+const INTERFACE: Files = files!("wit/0.4.0/": "partner.wit");
 const GUEST: Files = files!("plugins/sdk/src/":
     "bindings.rs", "builder.rs", "declaration.rs", "destination.rs", "failure.rs", "lib.rs", "log.rs", "output.rs", "panics.rs", "rows.rs",
     "settings.rs", "template.rs", "testing.rs");
+const GUEST_ANSWERS: Files = files!("plugins/sdk/src/answers/":
+    "answer.rs", "findings.rs", "mod.rs", "reader.rs", "settings.rs", "testing.rs", "word.rs");
 const GUEST_PLACEHOLDERS: Files =
     files!("plugins/sdk/src/placeholders/": "calendar.rs", "mod.rs", "placeholder.rs", "time.rs");
 const GUEST_TABLE: Files = files!("plugins/sdk/src/table/":
@@ -98,24 +100,66 @@ pub(super) fn files(partner: &str, language: Language, parts: &[Part]) -> anyhow
         }
     }
     if language == Language::Rust {
-        let members: Vec<String> = parts.iter().map(|part| format!("\"{}\"", part.name())).collect();
-        let members = format!("{}, \"waybill-guest\"", members.join(", "));
-        add("Cargo.toml", &include_str!("template/rust/workspace.toml").replace("@MEMBERS@", &members));
-        add("Cargo.lock", &lock()?);
-        let manifest = include_str!("template/rust/guest.toml").replace("@VERSION@", env!("CARGO_PKG_VERSION"));
-        add("waybill-guest/Cargo.toml", &manifest);
-        for (name, text) in GUEST {
-            // In the repository the plugin interface lies two directories up, in one of its versions.
-            add(&format!("waybill-guest/src/{name}"), &text.replace("../../wit/0.3.0", "../wit"));
-        }
-        for (name, text) in GUEST_PLACEHOLDERS {
-            add(&format!("waybill-guest/src/placeholders/{name}"), text);
-        }
-        for (name, text) in GUEST_TABLE {
-            add(&format!("waybill-guest/src/table/{name}"), text);
-        }
+        add_workspace(&mut add, &parts.iter().map(|part| part.name()).collect::<Vec<_>>())?;
     }
     Ok(files)
+}
+
+/// Every file of a new bundle whose only plugin of its own is a reader of answers.
+pub(super) fn reader_files(partner: &str, language: Language) -> anyhow::Result<BTreeMap<PathBuf, String>> {
+    let mut files = BTreeMap::new();
+    let mut add = |path: &str, text: &str| {
+        files.insert(PathBuf::from(path), text.replace("@PARTNER@", partner));
+    };
+    add("partner.toml", include_str!("template/answers/partner.toml"));
+    let example = include_str!("template/destinations.example.toml").replace("@ID@", &uuid::Uuid::new_v4().to_string());
+    let keyed = "# The columns by which the partner's answers name a row.\nrow_key = [\"number\"]\nsend = \"all\"\n";
+    add("destinations.example.toml", &(example + keyed));
+    add(".gitignore", include_str!("template/gitignore"));
+    let steps = steps(language).replace("@PARTNER@-builder", "@PARTNER@-answers");
+    add("README.md", &include_str!("template/answers/README.md").replace("@STEPS@", &steps));
+    add("tests/contacts.toml", include_str!("template/answers/case.toml"));
+    add("tests/rows/contacts.jsonl", include_str!("template/contacts.jsonl"));
+    add("tests/answers/result.txt", include_str!("template/answers/result.txt"));
+    add("tests/answers/result.txt.findings", include_str!("template/answers/result.txt.findings"));
+    for (name, text) in INTERFACE {
+        add(&format!("wit/{name}"), text);
+    }
+    let (source, text, of_examples): (_, _, Files) = match language {
+        Language::Rust => {
+            add("answers/Cargo.toml", include_str!("template/rust/answers.toml"));
+            add_workspace(&mut add, &["answers"])?;
+            ("answers/src/lib.rs", include_str!("template/answers/lib.rs.txt"), &[][..])
+        }
+        Language::Javascript => ("answers/answers.js", include_str!("template/answers/answers.js"), JAVASCRIPT),
+        Language::Python => ("answers/answers.py", include_str!("template/answers/answers.py"), PYTHON),
+    };
+    add(source, text);
+    for (name, text) in
+        of_examples.iter().filter(|(name, _)| Part::ALL.iter().all(|part| !name.starts_with(part.name())))
+    {
+        add(&format!("answers/{name}"), text);
+    }
+    Ok(files)
+}
+
+/// Adds a Cargo workspace of these crates and the library for plugins.
+fn add_workspace(add: &mut impl FnMut(&str, &str), crates: &[&str]) -> anyhow::Result<()> {
+    let members: Vec<String> = crates.iter().chain(&["waybill-guest"]).map(|name| format!("\"{name}\"")).collect();
+    add("Cargo.toml", &include_str!("template/rust/workspace.toml").replace("@MEMBERS@", &members.join(", ")));
+    add("Cargo.lock", &lock()?);
+    let manifest = include_str!("template/rust/guest.toml").replace("@VERSION@", env!("CARGO_PKG_VERSION"));
+    add("waybill-guest/Cargo.toml", &manifest);
+    for (name, text) in GUEST {
+        // In the repository the plugin interface lies two directories up, in one of its versions.
+        add(&format!("waybill-guest/src/{name}"), &text.replace("../../wit/0.4.0", "../wit"));
+    }
+    for (folder, files) in [("answers", GUEST_ANSWERS), ("placeholders", GUEST_PLACEHOLDERS), ("table", GUEST_TABLE)] {
+        for (name, text) in files {
+            add(&format!("waybill-guest/src/{folder}/{name}"), text);
+        }
+    }
+    Ok(())
 }
 
 /// The example's files, without the other part's module.
@@ -123,17 +167,25 @@ fn add_part(add: &mut impl FnMut(&str, &str), part: Part, files: Files) {
     for (name, text) in files {
         let stem = name.split('.').next().unwrap_or(name);
         if Part::ALL.iter().all(|other| *other == part || other.name() != stem) {
-            add(&format!("{}/{name}", part.name()), text);
+            // The repository builds its examples for an earlier version of the interface, to test that it is still served.
+            let is_module = stem == part.name();
+            add(
+                &format!("{}/{name}", part.name()),
+                &if is_module { text.replace("@0.3.0", "@0.4.0") } else { (*text).to_owned() },
+            );
         }
     }
 }
 
-fn readme(language: Language, parts: &[Part]) -> String {
-    let steps = match language {
+const fn steps(language: Language) -> &'static str {
+    match language {
         Language::Rust => include_str!("template/rust/steps.md"),
         Language::Javascript => include_str!("template/javascript.md"),
         Language::Python => include_str!("template/python.md"),
-    };
+    }
+}
+
+fn readme(language: Language, parts: &[Part]) -> String {
     let rows = parts.iter().map(|part| match part {
         Part::Builder => "| `builder/` | the plugin that builds the file from rows |\n",
         Part::Destination => "| `destination/` | the plugin that names and delivers the file |\n",
@@ -147,7 +199,7 @@ fn readme(language: Language, parts: &[Part]) -> String {
         .replace("@TESTS@", tests)
         .replace("@PARTS@", &rows.collect::<String>())
         .replace("@COMPONENTS@", &components.join(" and "))
-        .replace("@STEPS@", steps)
+        .replace("@STEPS@", steps(language))
 }
 
 /// The part of our own lock file that the examples need: cargo adds the bundle's crates to it.
@@ -187,8 +239,9 @@ mod tests {
     #[test]
     fn every_source_of_the_examples_is_embedded() {
         for (folder, embedded) in [
-            ("wit/0.3.0", INTERFACE),
+            ("wit/0.4.0", INTERFACE),
             ("plugins/sdk/src", GUEST),
+            ("plugins/sdk/src/answers", GUEST_ANSWERS),
             ("plugins/sdk/src/placeholders", GUEST_PLACEHOLDERS),
             ("plugins/sdk/src/table", GUEST_TABLE),
             ("plugins/csv-builder/src", RUST_BUILDER),

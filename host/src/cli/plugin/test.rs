@@ -3,8 +3,10 @@
 mod failures;
 mod junit;
 mod summary;
+mod watch;
 mod whole;
 
+use std::ffi::OsString;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -27,6 +29,7 @@ Examples:
   waybill plugin test partners/northwind --fault plain  # one delivery without a fault
   waybill plugin test partners/northwind --whole        # every delivery, not only the failures
   waybill plugin test partners/northwind --bless        # update the golden files
+  waybill plugin test partners/northwind --watch        # build and test quickly after each change
   waybill plugin test partners/northwind --record their-test-server --against \"Northwind test\"
 
 DIR contains partner.toml, builder.wasm, destination.wasm (partner.toml can name others), and one file tests/NAME.toml per case:
@@ -82,6 +85,10 @@ A file of rows starts with the columns, followed by one array per row; bytes are
 With `part = \"builder\"` in partner.toml, files are built and compared but not delivered. With `part = \"destination\"`, the files of \
 the cases are delivered.
 
+With [answers] in partner.toml, each file tests/answers/NAME is a sample of the partner's answers, and a case named answers/NAME. \
+What the reader finds in it is compared with tests/answers/NAME.findings, which --bless writes. Empty and cut-off copies must not \
+crash the reader or yield new findings. The report also says which case's delivery the sample names.
+
 Each case is delivered once under every fault (refusals, lost connections, full disks, servers that replace or lie), by the same \
 code as in production. The report counts what passed, explains each failure, and names the term of the contract that would settle \
 what only a person could. With --whole it shows for each delivery what the plugin did, what the host concluded, and whether that is \
@@ -100,6 +107,7 @@ would refuse it, or nothing was recorded.";
 const TOLD_EVERY: u64 = 20;
 
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command")]
 pub(in crate::cli) struct Test {
     /// The bundle: a directory with partner.toml, the components, and test cases in tests/.
     #[arg(value_name = "DIR")]
@@ -116,6 +124,9 @@ pub(in crate::cli) struct Test {
     /// Show every delivery, and what the calls of the plugins took.
     #[arg(long)]
     whole: bool,
+    /// Build and test again after each change of a file, until interrupted. Without --fault, only `plain` is tested.
+    #[arg(long, conflicts_with_all = ["bless", "junit", "record"])]
+    watch: bool,
     /// Also write the report as `JUnit` XML. A bundle that cannot be tested counts as a failed test.
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
@@ -137,6 +148,15 @@ pub(in crate::cli) struct Test {
 
 impl Test {
     pub async fn run(self, output: Output) -> anyhow::Result<Ended> {
+        if self.watch && self.directory.is_dir() {
+            let mut arguments: Vec<OsString> = vec!["--fault".into(), self.fault.as_deref().unwrap_or("plain").into()];
+            arguments.extend(self.only.into_iter().flat_map(|only| [OsString::from("--only"), only.into()]));
+            arguments.extend(
+                self.compiled.directory().into_iter().flat_map(|cache| [OsString::from("--cache"), cache.into()]),
+            );
+            arguments.extend(self.whole.then(|| OsString::from("--whole")));
+            return watch::run(&std::path::absolute(&self.directory)?, &arguments, output).await;
+        }
         let bar = Arc::new(bar(output));
         let (shown, told) = (Arc::clone(&bar), output);
         let (bundle, junit) = (self.directory, Junit::open(self.junit)?);

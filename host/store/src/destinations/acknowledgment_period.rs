@@ -25,5 +25,5 @@ pub async fn acknowledgment_period(pool: &Pool, destination: Uuid) -> Result<Opt
     .map_err(|error| StoreError::sort(ACT, error))?;
     let Some(contract) = contract else { return Ok(None) };
     let contract: Contract = serde_json::from_value(contract).map_err(|error| StoreError::unreadable(ACT, error))?;
-    Ok(contract.acknowledgment.map(|acknowledgment| acknowledgment.period))
+    Ok(contract.acknowledgment_period())
 }

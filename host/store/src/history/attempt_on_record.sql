@@ -23,7 +23,9 @@ SELECT job.tenant_id,
         WHERE event.job_id = job.id AND event.attempt_id = $2
           AND (event.kind IN ('ResolvedByRecovery', 'Finished')
                OR (event.kind = 'DeliveryEvidence'
-                   AND event.detail ->> 'evidence' IN ('publish', 'removal_answered')))) AS since_settled
+                   AND event.detail ->> 'evidence' IN ('publish', 'removal_answered'))
+               -- A worker that was taken over may write its trigger after all of these.
+               OR (event.kind = 'DeliveryEvidence' AND event.detail @> '{"auxiliary": [{"trigger": true}]}'))) AS since_settled
 FROM export_jobs AS job
 LEFT JOIN export_jobs AS original ON original.id = job.replaces_job_id
 WHERE job.id = $1 AND job.attempt_id = $2

@@ -12,6 +12,7 @@ use waybill_rules::expected::ExpectedFiles;
 use waybill_rules::job::delivery_key::partner_key;
 
 use super::problems::FileState;
+use crate::answers::summaries::Standing;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
@@ -43,6 +44,9 @@ pub struct DueFile {
     pub delivered_at: Option<Timestamp>,
     /// Why it is not delivered, in a sentence.
     pub why: Option<String>,
+    /// What the partner's answers say of it. Present if a reader reads them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standing: Option<Standing>,
 }
 
 #[derive(Debug, Deserialize)]

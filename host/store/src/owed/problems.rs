@@ -19,6 +19,8 @@ use crate::database::timestamp::Timestamp;
 pub enum FileState {
     /// The partner refused it, or other evidence speaks against its recorded outcome.
     Contradicted,
+    /// It was delivered, and the partner refused some of its rows.
+    RowsRefused,
     /// It may or may not have arrived.
     Unknown,
     Failed,

@@ -6,7 +6,8 @@ use uuid::Uuid;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// True if one was recorded for another job of the key that may have arrived, since this one was authorized.
+/// True if one was recorded for another job of the key that may have arrived, since this one was authorized. A reader's answer
+/// counts even before a look has recorded it.
 pub async fn accepted_meanwhile(pool: &Pool, job: Uuid) -> Result<bool, StoreError> {
     const ACT: &str = "accepted_meanwhile";
     let mut connection = pool.acquire(ACT).await?;
@@ -19,8 +20,15 @@ pub async fn accepted_meanwhile(pool: &Pool, job: Uuid) -> Result<bool, StoreErr
                WHERE own.id = $1 AND other.id <> own.id AND may_have_arrived(other)
                  AND event.recorded_at > own.delivery_authorized_at
                  -- What speaks against a delivery stands first.
-                 AND event.detail #>> '{acknowledgments,0,says}' = 'accepted'
+                 AND event.detail #>> '{acknowledgments,0,says}' IN ('accepted', 'partly_accepted', 'received')
                  AND coalesce(event.detail #>> '{acknowledgments,0,sha256}' = encode(other.expected_file_sha256, 'hex'), true)
+           ) OR EXISTS (
+               SELECT FROM export_jobs AS own
+               JOIN export_jobs AS other USING (tenant_id, delivery_key)
+               JOIN job_answers AS standing ON standing.job_id = other.id
+               WHERE own.id = $1 AND other.id <> own.id AND may_have_arrived(other)
+                 AND (standing.result IN ('accepted', 'partly_accepted')
+                      OR (standing.result = 'received' AND standing.raised_at > own.delivery_authorized_at))
            ) AS "accepted!""#,
         job
     ).fetch_one(&mut *connection).await.map_err(|error| StoreError::sort(ACT, error))

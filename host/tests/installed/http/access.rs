@@ -12,7 +12,7 @@ use waybill_tests::{ApiHost, Proxy, SftpPartner, repository};
 const NEEDS: [(&str, &str); 9] = [
     (
         "reader",
-        "row.find day.show day.last_days installation.attention installation.concerns job.statistics destination.show destination.show_setup schedule.list destination.serial job.list job.show job.explain job.receipt job.events job.history job.files event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
+        "job.answers answer.list answer.show row.find day.show day.last_days installation.attention installation.concerns job.statistics destination.show destination.show_setup schedule.list destination.serial job.list job.show job.explain job.receipt job.events job.history job.files event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
     ),
     (
         "reader*",
@@ -21,15 +21,15 @@ const NEEDS: [(&str, &str); 9] = [
     ("creator", "job.create job.send_file destination.run_now"),
     (
         "operator",
-        "row.skip row.confirm job.dismiss job.cancel_many job.approve job.remove_file job.release destination.state_serial schedule.resume schedule.send_period schedule.skip_period schedule.approve_query job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.preview destination.search access.audit access.export_audit",
+        "answer.dismiss answer.fetch row.skip row.confirm job.dismiss job.cancel_many job.approve job.remove_file job.release destination.state_serial schedule.resume schedule.send_period schedule.skip_period schedule.approve_query job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.preview destination.search access.audit access.export_audit",
     ),
     ("operator*", "outbox.replay notify.test installation.acknowledge"),
     (
         "replacer",
         "row.release job.replace job.resend job.adopt destination.replace_unsent destination.give_standing_order",
     ),
-    ("reconciler", "job.reconcile job.correct"),
-    ("downloader", "job.preview job.download"),
+    ("reconciler", "job.reconcile job.correct answer.tie"),
+    ("downloader", "job.preview job.download job.refused_rows answer.download"),
     ("admin*", "token.create token.list token.revoke access.create_link database.restored database.accept"),
 ];
 

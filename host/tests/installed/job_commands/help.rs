@@ -8,6 +8,7 @@ fn cli_01_every_job_command_has_help_with_an_example() -> anyhow::Result<()> {
         "show",
         "explain",
         "receipt",
+        "answers",
         "files",
         "preview",
         "download",

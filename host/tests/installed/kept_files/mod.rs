@@ -2,4 +2,4 @@
 
 mod resends;
 mod retention;
-mod set_faults;
+pub(crate) mod set_faults;

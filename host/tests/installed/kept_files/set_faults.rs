@@ -10,7 +10,7 @@ use super::resends::{ONE_ROW, add_row, resend, show, with_table};
 const FILES: [&str; 4] = ["customers", "orders", "items", "manifest"];
 
 /// A partner who gets `KEY-customers.csv`, two more files with the same rows, and a manifest.
-async fn with_members(rules: &str) -> anyhow::Result<SftpPartner> {
+pub(crate) async fn with_members(rules: &str) -> anyhow::Result<SftpPartner> {
     let acme = with_table(&[KEEPS], rules).await?;
     let members = FILES.map(|file| {
         let content = if file == "manifest" { "list = { line = '{name},{rows}' }" } else { "query = 'rows'" };

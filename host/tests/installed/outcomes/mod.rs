@@ -7,6 +7,7 @@ mod destination_rules;
 mod evidence;
 mod names;
 mod order;
+mod quotes;
 mod replacements;
 mod standing_orders;
 mod taken_names;

@@ -47,7 +47,7 @@ pub fn passes(name: &str, arguments: &[&str]) -> anyhow::Result<Value> {
 /// What each fault came to, for each case; cases in which all ended alike stand together.
 fn told(report: &Value) -> String {
     let mut alike: Vec<(String, Vec<&str>)> = Vec::new();
-    for case in list(report, "cases") {
+    for case in delivered_cases(report) {
         let ends: String = list(case, "faults").iter().map(end).collect();
         let name = part(case, "name").as_str().unwrap_or_default();
         match alike.iter_mut().find(|(others, _)| *others == ends) {
@@ -58,6 +58,12 @@ fn told(report: &Value) -> String {
     let sections: Vec<String> =
         alike.into_iter().map(|(ends, names)| format!("{}\n{ends}", names.join(", "))).collect();
     sections.concat()
+}
+
+/// The cases without the sample answers, which are only read.
+fn delivered_cases(report: &Value) -> impl Iterator<Item = &Value> {
+    let is_sample = |case: &Value| part(case, "name").as_str().is_some_and(|name| name.starts_with("answers/"));
+    list(report, "cases").iter().filter(move |case| !is_sample(case))
 }
 
 fn end(fault: &Value) -> String {
@@ -117,7 +123,7 @@ fn plg_06_meridian_passes_and_a_later_look_settles_what_landed_late() -> anyhow:
 /// The bundles of the other builders, whose cases compare the bytes of their files.
 fn passes_with_golden_files(name: &str) -> anyhow::Result<()> {
     let report = under(name, "plain")?;
-    for case in list(&report, "cases") {
+    for case in delivered_cases(&report) {
         let golden = list(case, "checks").iter().any(|check| part(check, "name") == "golden file");
         assert!(golden, "{name}: {case}");
     }

@@ -7,6 +7,7 @@ mod conventions;
 mod examples;
 mod matrix;
 mod onboarded;
+mod readers;
 mod recorded;
 mod rehearsed;
 mod reported;

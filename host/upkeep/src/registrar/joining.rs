@@ -25,6 +25,9 @@ pub(super) fn destination_row(bundle: &Bundle, destination: &Destination) -> ser
     if let Some(rules) = rules.as_object_mut().filter(|_| !rows.queries.is_empty()) {
         rules.insert("rows".to_owned(), serde_json::to_value(rows)?);
     }
+    if let Some((rules, answers)) = rules.as_object_mut().zip(destination.answer_rules()) {
+        rules.insert("answers".to_owned(), serde_json::to_value(answers)?);
+    }
     let counting = destination.version().counting;
     if let Some(rules) = rules.as_object_mut().filter(|_| counting != Counting::default()) {
         rules.insert("counting".to_owned(), serde_json::to_value(counting)?);
@@ -141,6 +144,10 @@ fn file_of<'a>(manifest: &'a Manifest, part: &'a str) -> &'a str {
         }
         "builder" => &manifest.builder.file,
         "destination" => &manifest.destination.file,
+        "reader" => manifest.answers().map_or("reader", |answers| &answers.reader.file),
+        "manifest" if manifest.answers().is_some_and(|answers| answers.signed_by.is_some()) => {
+            "partner.toml (or a file that it names)"
+        }
         "manifest" if manifest.options.contains_key("template") || manifest.options.contains_key("recipients") => {
             "partner.toml (or one of its [files])"
         }
@@ -153,7 +160,8 @@ fn file_of<'a>(manifest: &'a Manifest, part: &'a str) -> &'a str {
 /// copied.
 pub(super) fn may_be_half_copied(served: &Bundle, now: &Bundle) -> bool {
     let plugins = |bundle: &Bundle| {
-        bundle.destinations.first().map(|one| (one.digests.builder.clone(), one.digests.destination.clone()))
+        let first = bundle.destinations.first()?;
+        Some((first.digests.builder.clone(), first.digests.destination.clone(), first.version().reader_digest.clone()))
     };
     served.manifest.sha256 == now.manifest.sha256 && plugins(served) != plugins(now)
 }
@@ -166,7 +174,8 @@ pub(super) fn warn_of_weaknesses(bundle: &Bundle) {
     }
     let manifest = &bundle.manifest;
     let of_members = manifest.member_builders().into_iter().filter(|one| one.file != manifest.builder.file);
-    for component in [&manifest.builder, &manifest.destination].into_iter().chain(of_members) {
+    let reader = manifest.answers().map(|answers| &answers.reader);
+    for component in [&manifest.builder, &manifest.destination].into_iter().chain(of_members).chain(reader) {
         if component.sha256.is_none() && component.builtin().is_none() {
             tracing::warn!(
                 bundle = bundle.directory,

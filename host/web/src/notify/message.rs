@@ -64,7 +64,7 @@ fn of_findings(incident: &Incident, check: &str, console: &ConsoleAddress) -> (S
     let mut paragraphs: Vec<_> = incident.findings.iter().map(|finding| paragraph(finding, None)).collect();
     paragraphs.extend(more(incident, incident.findings.len(), None));
     if let Some(last) = paragraphs.last_mut() {
-        last.link = console.page(if check == "approval" { "/" } else { "/system" });
+        last.link = console.page(if check == "approval" || check.starts_with("answer") { "/" } else { "/system" });
     }
     let title = match check {
         "needs_attention" => "Deliveries wait until somebody fixes their destination".to_owned(),
@@ -72,6 +72,9 @@ fn of_findings(incident: &Incident, check: &str, console: &ConsoleAddress) -> (S
         "oldest_queued" | "unserved" => "Jobs are due and do not start".to_owned(),
         "small_export" => "An export waits for an approval".to_owned(),
         "approval" => "A file waits for an approval".to_owned(),
+        "answer_needs_person" => "A partner's answer needs a person".to_owned(),
+        "answers_not_fetched" => "A partner's answers cannot be fetched".to_owned(),
+        "answer_overdue" => "A partner's answer is overdue".to_owned(),
         "restore" => "All jobs are held after a restore of the database".to_owned(),
         other => format!("The check \"{}\" has found something", other.replace('_', " ")),
     };
@@ -92,6 +95,8 @@ fn of_files(incident: &Incident, event: &Event, console: &ConsoleAddress) -> (St
         (_, partners) => format!("{} files for {partners} partners", incident.count),
     };
     let [one, several] = match incident.state {
+        Some(FileState::RowsRefused) if incident.outcomes.is_empty() => ["has refused rows", "have refused rows"],
+        Some(FileState::RowsRefused) => ["no longer needs a person", "no longer need a person"],
         _ if is_resolved(incident) => ["is delivered", "are delivered"],
         _ if !incident.outcomes.is_empty() => ["no longer needs a person", "no longer need a person"],
         Some(FileState::Missing | FileState::Overdue) => ["is overdue", "are overdue"],
@@ -134,6 +139,9 @@ fn ending(incident: &Incident) -> (&'static str, String) {
     let sentences = incident.outcomes.iter().map(|(outcome, count)| {
         let (files, was) = (counted(*count, "file"), if *count == 1 { "was" } else { "were" });
         match outcome.as_str() {
+            "delivered" if incident.state == Some(FileState::RowsRefused) => {
+                format!("The refused rows of {files} were released, and leave with the next file.")
+            }
             "delivered" => format!("{files} {was} delivered in the end."),
             "nothing_to_send" => format!("{files} turned out to have nothing to send."),
             other => format!("{files} {was} {other} by a person."),

@@ -125,7 +125,11 @@ fn answered(record: &Record, file: &FileName) -> Option<String> {
     let deciding = record.deciding_job();
     let answer = record.family.answer(deciding)?;
     let said = match answer.kind {
-        AnswerKind::Accepted if !answer.contradicts_the_record => return None,
+        AnswerKind::Received | AnswerKind::Accepted | AnswerKind::PartlyAccepted if !answer.contradicts_the_record => {
+            return None;
+        }
+        AnswerKind::Received => format!("{partner} received {file}"),
+        AnswerKind::PartlyAccepted => format!("{partner} took a part of {file}"),
         AnswerKind::Accepted => format!("{partner} accepted {file}"),
         AnswerKind::Refused => format!("{partner} refused {file}"),
         AnswerKind::Duplicate => format!("{partner} reported {file} as a duplicate"),
@@ -193,7 +197,10 @@ fn reasons(record: &Record) -> Vec<String> {
         (events.last().and_then(|event| text(event, "/cause")).filter(|cause| cause.contains("database server's log")))
             .map(|_| "The log of that database has the details, which may quote a row.".to_owned()),
         partner.triggers.as_ref().map(|triggers| format!("That is the {}.", triggers.called())),
-        partner.answer.as_ref().map(|_| "The partner has accepted it.".to_owned()),
+        partner.answer.as_ref().map(|answer| match answer.kind {
+            AnswerKind::Accepted => "The partner has accepted it.".to_owned(),
+            other => format!("The partner {}.", other.verb()),
+        }),
         partner.alert.as_ref().map(Alert::in_short),
         partner.awaited.map(Awaited::sentence),
         partner

@@ -11,7 +11,7 @@ use crate::explain::delivery::DeliveryState;
 use crate::explain::evidence::text;
 use crate::explain::partner_side::AnswerKind;
 use crate::explain::step::Step;
-use crate::explain::{Record, adoption, error_text, file_set, kept_file, rows};
+use crate::explain::{Record, adoption, error_text, file_set, kept_file, partly_accepted, rows};
 use crate::words::without_commands;
 
 const NOT_TWICE: &str = "Until you know, do not send it another way: they could get it twice.";
@@ -105,7 +105,8 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
         (DeliveryState::Unknown, false) => return see_deciding(&format!("Settle that job's outcome. {NOT_TWICE}")),
         (DeliveryState::Delivered, false) if job.status != Status::OutcomeUnknown => {
             let events = record.family.events(deciding.id);
-            let is_doubted = record.family.answer(deciding).is_some_and(|answer| answer.kind != AnswerKind::Accepted)
+            let is_doubted = record.family.answer(deciding).is_some_and(|answer| answer.kind.is_against())
+                || partly_accepted::job_in(&record.family).is_some()
                 || Alert::of(deciding, events, None).is_some();
             return see_deciding("See the job that delivered it.").filter(|_| is_doubted);
         }
@@ -136,7 +137,7 @@ fn queued(steps: &Steps<'_>) -> Option<Advice> {
 /// The advice if the partner's answer speaks against the delivery.
 fn after_an_answer(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     Some(match record.partner.answer.as_ref()?.kind {
-        AnswerKind::Accepted => return None,
+        AnswerKind::Received | AnswerKind::Accepted | AnswerKind::PartlyAccepted => return None,
         AnswerKind::Refused if record.rows.is_some() => steps.create(
             "Correct the data, and release the rows of this job, or a new file may leave them out as sent. Then send a new job with its own key.",
         ),
@@ -148,7 +149,14 @@ fn after_an_answer(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
 }
 
 fn completed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
-    let is_overdue = record.partner.awaited.is_some_and(|awaited| awaited.over);
+    let partner = &record.partner;
+    let is_overdue = partner.awaited.is_some_and(|awaited| awaited.over)
+        || partner.standing.as_ref().is_some_and(|standing| standing.is_overdue);
+    if partner.is_partly_accepted()
+        && let Some(step) = partly_accepted::remedy(&record.job, partner)
+    {
+        return Some(in_own_words(&step));
+    }
     after_an_answer(record, steps)
         .or_else(|| record.partner.alert.as_ref().map(|alert| in_own_words(&alert.step())))
         .or_else(|| is_overdue.then(|| ("Ask the partner for their answer.".to_owned(), None)))
@@ -178,6 +186,10 @@ fn unknown(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
 
 fn failed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     let job = &record.job;
+    if let Some(other) = partly_accepted::job_in(&record.family).filter(|other| other.id != job.id) {
+        let advice = "See the job whose file the partner has accepted in part. Do not send the file again.";
+        return Some((advice.to_owned(), Some(Action::Explain(other.into()))));
+    }
     if record.delivery().state == DeliveryState::Found {
         return after_an_answer(record, steps).or_else(|| {
             let earlier = record.family.arrivals().next().unwrap_or(record.family.original(job));

@@ -22,18 +22,13 @@ const fn key(beside: Beside, publishes: usize) -> Key {
 }
 
 fn answer(job: &Job, kind: AnswerKind) -> PartnerSide {
-    let contradicts = match job.status {
-        Status::Completed => kind != AnswerKind::Accepted,
-        Status::Failed => kind != AnswerKind::Refused,
-        _ => false,
-    };
     let answer = PartnerAnswer {
         kind,
         file: "ANSWER".to_owned(),
         reason: None,
         read_by_plugin: false,
         seen_at: OffsetDateTime::UNIX_EPOCH.into(),
-        contradicts_the_record: contradicts,
+        contradicts_the_record: kind.contradicts(job.status),
     };
     let seen = SeenFile { kind: SeenKind::Ours, seen_at: OffsetDateTime::UNIX_EPOCH };
     PartnerSide { answer: Some(answer), seen_file: Some(seen), ..PartnerSide::default() }
@@ -168,7 +163,14 @@ fn can_08_every_state_has_the_sentences_and_steps_of_the_golden_page() {
         if job.publish_intended_at.is_none() || !may_be_answered(&job) {
             continue;
         }
-        for kind in [AnswerKind::Accepted, AnswerKind::OtherContent, AnswerKind::Duplicate, AnswerKind::Refused] {
+        for kind in [
+            AnswerKind::Received,
+            AnswerKind::Accepted,
+            AnswerKind::PartlyAccepted,
+            AnswerKind::OtherContent,
+            AnswerKind::Duplicate,
+            AnswerKind::Refused,
+        ] {
             let partner = answer(&job, kind);
             writeln!(page, "{name}, the partner {}", kind.verb()).unwrap();
             writeln!(page, "  status: {}", status(&job, Some("BECAUSE."), &QueueReason::default(), &partner)).unwrap();

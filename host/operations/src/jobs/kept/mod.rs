@@ -9,6 +9,7 @@ mod remove;
 pub(super) mod summary;
 
 pub use list::{KeptFiles, list};
+pub(crate) use read::open;
 pub use read::{Download, FilePreview, PreviewRequest, Previews, download, preview};
 pub use remove::remove;
 pub use summary::{ClearText, KeptFileSummary};

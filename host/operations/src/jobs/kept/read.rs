@@ -141,7 +141,12 @@ async fn excerpt(
     Ok(excerpt)
 }
 
-async fn open(pool: &Pool, uploads: &Uploads, name: &str, stored: &Upload) -> Result<Content, OperationError> {
+pub(crate) async fn open(
+    pool: &Pool,
+    uploads: &Uploads,
+    name: &str,
+    stored: &Upload,
+) -> Result<Content, OperationError> {
     if let Some(time) = stored.removed_at {
         let text = format!("{name} is no longer kept. It was removed at {}.", at(time));
         return Err(OperationError::conflict("Removed", Message::new(text)));

@@ -5,7 +5,7 @@
 
 mod v0_1;
 mod v0_2;
-mod v0_3;
+mod v0_4;
 
 use std::sync::Arc;
 
@@ -15,8 +15,9 @@ use wasmtime::component::{InstancePre, Resource};
 use waybill_remote::{Reader, Writer};
 
 use crate::sandbox::bindings::evidence::{Listing, Observation, Receipt};
+use crate::sandbox::bindings::findings::{FileKind, Meaning};
 use crate::sandbox::bindings::settings::Declaration;
-use crate::sandbox::bindings::types::{Failure, FileFacts, Job};
+use crate::sandbox::bindings::types::{Failure, FileFacts, Job, Setting};
 use crate::sandbox::component::InterfaceVersion;
 use crate::sandbox::resources::OutputFile;
 use crate::sandbox::worlds::State;
@@ -69,6 +70,13 @@ pub(crate) trait DestinationWorld: Configurable {
     ) -> CallResult<Observation>;
 }
 
+#[async_trait]
+pub(crate) trait AnswersWorld: Send + Sync {
+    async fn settings(&self, store: &mut Store<State>) -> wasmtime::Result<Option<Vec<Declaration>>>;
+    async fn meanings(&self, store: &mut Store<State>, settings: &[Setting]) -> CallResult<Vec<Meaning>>;
+    async fn read_answer(&self, store: &mut Store<State>, name: &str, settings: &[Setting]) -> CallResult<FileKind>;
+}
+
 /// The arguments that `deliver` and `observe` share.
 pub(crate) struct Delivery {
     pub job: Job,
@@ -85,7 +93,7 @@ pub(crate) fn builder(
     Ok(match version {
         InterfaceVersion::V0_1_0 => Arc::new(v0_1::BuilderPre::new(linked)?),
         InterfaceVersion::V0_2_0 => Arc::new(v0_2::BuilderPre::new(linked)?),
-        InterfaceVersion::V0_3_0 => Arc::new(v0_3::BuilderPre::new(linked)?),
+        InterfaceVersion::V0_3_0 | InterfaceVersion::V0_4_0 => Arc::new(v0_4::BuilderPre::new(linked)?),
     })
 }
 
@@ -97,6 +105,11 @@ pub(crate) fn destination(
     Ok(match version {
         InterfaceVersion::V0_1_0 => Arc::new(v0_1::DestinationPre::new(linked)?),
         InterfaceVersion::V0_2_0 => Arc::new(v0_2::DestinationPre::new(linked)?),
-        InterfaceVersion::V0_3_0 => Arc::new(v0_3::DestinationPre::new(linked)?),
+        InterfaceVersion::V0_3_0 | InterfaceVersion::V0_4_0 => Arc::new(v0_4::DestinationPre::new(linked)?),
     })
+}
+
+/// Wraps a linked reader. No version before the newest has readers.
+pub(crate) fn answers(linked: InstancePre<State>) -> wasmtime::Result<Arc<dyn AnswersWorld>> {
+    Ok(Arc::new(v0_4::AnswersPre::new(linked)?))
 }

@@ -181,6 +181,11 @@ fn remarks(state: &State, settings: Vec<types::Setting>) -> Vec<(String, String)
     bounded_list(settings, |setting| (state.safe_name(&setting.name), state.safe_text(&setting.value)))
 }
 
+/// The settings of a reader.
+pub(crate) fn reader_settings(options: &std::collections::BTreeMap<String, String>) -> Vec<types::Setting> {
+    options.iter().map(|(name, value)| types::Setting { name: name.clone(), value: value.clone() }).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,4 +1,4 @@
-//! `input`: the file that came with the job.
+//! `input`: the file that came with the job, or the partner's answer.
 
 use waybill_rules::job::remedy::Remedy;
 use waybill_spool::SpoolFile;
@@ -22,7 +22,12 @@ impl Host for State {
                 "the job must have a file, and a call reads 1 to {MOST_BYTES} bytes"
             ))));
         };
-        Ok(file.read_at(offset, most as usize).await.map(Vec::from).map_err(|error| {
+        let read = file.read_at(offset, most as usize).await;
+        self.redact_last_error();
+        if let (Some(reading), Ok(bytes)) = (&mut self.reading, &read) {
+            reading.remember(bytes);
+        }
+        Ok(read.map(Vec::from).map_err(|error| {
             self.note_fault(Fault::Host { what: error.to_string(), remedy: Remedy::AnotherAttempt });
             Failure::Other("the host could not read the job's file".to_owned())
         }))

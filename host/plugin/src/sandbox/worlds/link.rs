@@ -8,10 +8,10 @@ use wasmtime::component::{Linker, Resource, ResourceType};
 use waybill_remote::{Reader, Writer};
 
 use super::State;
-use crate::sandbox::bindings::{entropy, input, log, output, remote, source, types};
+use crate::sandbox::bindings::{entropy, findings, input, log, output, remote, source, types};
 use crate::sandbox::component::{InterfaceVersion, PACKAGE};
 use crate::sandbox::resources::{OpenRows, OutputFile};
-use waybill_bundle::Part;
+use waybill_bundle::World;
 
 /// Links one function, given its name in the plugin interface, the method that implements it, and its arguments.
 macro_rules! function {
@@ -32,7 +32,7 @@ macro_rules! resource {
 }
 
 /// Links everything that a component of this world and version may import.
-pub(crate) fn link(linker: &mut Linker<State>, world: Part, version: InterfaceVersion) -> wasmtime::Result<()> {
+pub(crate) fn link(linker: &mut Linker<State>, world: World, version: InterfaceVersion) -> wasmtime::Result<()> {
     let name = |interface: &str| format!("{PACKAGE}/{interface}@{}", version.name());
     let _types_only = linker.instance(&name("types"))?;
     let _types_only = linker.instance(&name("settings"))?;
@@ -43,8 +43,9 @@ pub(crate) fn link(linker: &mut Linker<State>, world: Part, version: InterfaceVe
         },
     )?;
     match world {
-        Part::Builder => builder(linker, name),
-        Part::Destination => destination(linker, name),
+        World::Builder => builder(linker, name),
+        World::Destination => destination(linker, name),
+        World::Answers => answers(linker, name),
     }
 }
 
@@ -56,14 +57,27 @@ fn builder(linker: &mut Linker<State>, name: impl Fn(&str) -> String) -> wasmtim
     function!(instance, "[method]rows.next", source::HostRows::next, rows: Resource<OpenRows>, most: u32);
     function!(instance, "[method]rows.next-batch", source::HostRows::next_batch, rows: Resource<OpenRows>);
 
-    let mut instance = linker.instance(&name("input"))?;
-    function!(instance, "size", input::Host::size,);
-    function!(instance, "read", input::Host::read, offset: u64, most: u32);
+    link_input(linker, &name("input"))?;
     let mut instance = linker.instance(&name("output"))?;
     resource!(instance, "file", OutputFile, output::HostFile::drop);
     function!(instance, "[method]file.write", output::HostFile::write, file: Resource<OutputFile>, bytes: Vec<u8>);
+    function!(instance, "[method]file.reference", output::HostFile::reference, file: Resource<OutputFile>, word: String);
     let mut instance = linker.instance(&name("entropy"))?;
     function!(instance, "random", entropy::Host::random, bytes: u32);
+    Ok(())
+}
+
+fn answers(linker: &mut Linker<State>, name: impl Fn(&str) -> String) -> wasmtime::Result<()> {
+    link_input(linker, &name("input"))?;
+    let mut instance = linker.instance(&name("findings"))?;
+    function!(instance, "report", findings::Host::report, found: Vec<findings::Finding>);
+    Ok(())
+}
+
+fn link_input(linker: &mut Linker<State>, name: &str) -> wasmtime::Result<()> {
+    let mut instance = linker.instance(name)?;
+    function!(instance, "size", input::Host::size,);
+    function!(instance, "read", input::Host::read, offset: u64, most: u32);
     Ok(())
 }
 

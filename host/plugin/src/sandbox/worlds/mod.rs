@@ -6,6 +6,7 @@
 
 mod convert;
 mod entropy;
+pub(crate) mod findings;
 mod input;
 pub(crate) mod link;
 mod log;
@@ -24,7 +25,9 @@ use waybill_remote::Names;
 use waybill_rules::job::names::Parts;
 use waybill_spool::Draft;
 
-pub(crate) use self::convert::{baseline, file_facts, job, observation, plugin_listing, receipt, typed_failure};
+pub(crate) use self::convert::{
+    baseline, file_facts, job, observation, plugin_listing, reader_settings, receipt, typed_failure,
+};
 use self::log::Log;
 pub(crate) use self::output::too_large;
 pub use self::redaction::RedactionSet;
@@ -47,6 +50,8 @@ const KEYWORDS: [&str; 7] = ["accepted", "refused", "duplicate", "pending", "fil
 pub(crate) struct State {
     pub(crate) source_wait: SourceWait,
     pub(crate) input: Option<waybill_spool::SpoolFile>,
+    /// Readers only.
+    pub(crate) reading: Option<findings::Reading>,
     pub(crate) table: ResourceTable,
     pub(crate) consumption: Consumption,
     pub(crate) usage: Usage,
@@ -96,6 +101,7 @@ impl State {
             own: Vec::new(),
             source: None,
             input: None,
+            reading: None,
             output: None,
             queries: 0,
             source_wait: SourceWait::default(),
@@ -145,7 +151,10 @@ impl State {
     fn redacted(&self, text: &str) -> String {
         // Cutting first keeps a text of megabytes cheap. The cut lies far beyond the part that is kept.
         let beginning = beginning(text);
-        let mut kept = self.redaction.without(beginning, &self.own);
+        let mut kept = match &self.reading {
+            Some(reading) => reading.without_content(beginning),
+            None => self.redaction.without(beginning, &self.own),
+        };
         if beginning.len() < text.len() {
             // A value that the cut split was not recognised, so the end is dropped.
             kept = kept.chars().take(kept.chars().count().saturating_sub(redaction::PIECE)).chain(['…']).collect();

@@ -12,17 +12,20 @@ use crate::sandbox::resources::OutputFile;
 
 /// The most bytes in one call. The plugin interface documents this limit.
 const MOST_BYTES: usize = 1 << 20;
+const MOST_REFERENCE_BYTES: usize = 200;
 
 /// The file, and whether the plugin tried to make it too large.
 pub(crate) struct Output {
     draft: Draft,
     /// The size limit, if the plugin has hit it. The file is then incomplete, whatever the plugin reports.
     exceeded_bytes: Option<u64>,
+    /// The word in the file that the partner quotes in its answers.
+    pub(crate) reference: Option<String>,
 }
 
 impl Output {
     pub(super) fn new(draft: Draft) -> Self {
-        Self { draft, exceeded_bytes: None }
+        Self { draft, exceeded_bytes: None, reference: None }
     }
 
     pub(super) fn into_draft(self) -> Draft {
@@ -64,6 +67,23 @@ impl HostFile for State {
                 Ok(Err(Failure::Other("the host could not store the file".to_owned())))
             }
         }
+    }
+
+    async fn reference(&mut self, file: Resource<OutputFile>, word: String) -> wasmtime::Result<Result<(), Failure>> {
+        self.table.get(&file)?;
+        self.usage.host_call("output.reference");
+        let Some(output) = &mut self.output else {
+            return Err(HostTrap::Host("a call without a file was given one".to_owned()).into());
+        };
+        // Blanks around a word do not count in an answer either.
+        let trimmed = word.trim();
+        if !(1..=MOST_REFERENCE_BYTES).contains(&trimmed.len()) || word.contains(char::is_control) {
+            return Ok(Err(Failure::Invalid(format!(
+                "a reference must have 1 to {MOST_REFERENCE_BYTES} bytes, and no control character"
+            ))));
+        }
+        output.reference = Some(trimmed.to_owned());
+        Ok(Ok(()))
     }
 
     async fn drop(&mut self, file: Resource<OutputFile>) -> wasmtime::Result<()> {

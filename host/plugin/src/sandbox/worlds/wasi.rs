@@ -7,7 +7,7 @@
 //! The clock stands still at the job's creation time, so libraries that read it (for a log or an archive's header) give
 //! the same result in every call. Waiting on the clock is refused.
 //!
-//! Only builders get randomness. A destination plugin gets zeros, because its runtime may seed itself at start, and
+//! Only builders get randomness. Any other plugin gets zeros, because its runtime may seed itself at start, and
 //! what it computes must be the same in every call.
 
 use rand::TryRng as _;
@@ -19,7 +19,7 @@ use wasmtime::component::{Component, Linker, Resource, ResourceAny, ResourceType
 use super::State;
 use crate::sandbox::bindings::log::Level;
 use crate::sandbox::call_error::{HostTrap, LimitKind};
-use waybill_bundle::Part;
+use waybill_bundle::World;
 
 /// The WASI packages that have stubs.
 const PACKAGES: [&str; 6] = ["cli", "clocks", "filesystem", "io", "random", "sockets"];
@@ -43,7 +43,7 @@ pub(crate) fn is_served(import: &str) -> bool {
 }
 
 /// Defines stubs for the component's WASI imports, under the exact versions that it names.
-pub(crate) fn define(linker: &mut Linker<State>, component: &Component, world: Part) -> wasmtime::Result<()> {
+pub(crate) fn define(linker: &mut Linker<State>, component: &Component, world: World) -> wasmtime::Result<()> {
     let engine = component.engine();
     for (import, item) in component.component_type().imports(engine) {
         let ComponentItem::ComponentInstance(interface) = item.ty else { continue };
@@ -77,7 +77,7 @@ pub(crate) fn define(linker: &mut Linker<State>, component: &Component, world: P
 /// Runs the stub of one function. The caller discards the value if the function has no result.
 fn run_stub(
     store: &mut StoreContextMut<'_, State>,
-    world: Part,
+    world: World,
     asked: &str,
     lent: Option<u32>,
     arguments: &[Val],
@@ -116,8 +116,9 @@ fn run_stub(
         }
         _ => {
             let has = match world {
-                Part::Builder => "rows, a file under construction, randomness and a log",
-                Part::Destination => "the partner's endpoint and a log",
+                World::Builder => "rows, a file under construction, randomness and a log",
+                World::Destination => "the partner's endpoint and a log",
+                World::Answers => "the partner's answer and a log",
             };
             return Err(wasmtime::Error::msg(format!(
                 "it called {asked}, which is not available to a plugin: it has {has}, but no file system, network, environment or running clock"
@@ -164,17 +165,17 @@ fn datetime(seconds: u64, nanoseconds: u32) -> Val {
     Val::Record(vec![("seconds".to_owned(), Val::U64(seconds)), ("nanoseconds".to_owned(), Val::U32(nanoseconds))])
 }
 
-fn random(world: Part, most: u64) -> wasmtime::Result<Vec<u8>> {
+fn random(world: World, most: u64) -> wasmtime::Result<Vec<u8>> {
     if most > MOST_RANDOM_BYTES {
         let detail = format!("{most} random bytes were requested in one call, and the limit is {MOST_RANDOM_BYTES}");
         return Err(HostTrap::Limit { limit: LimitKind::HostCall, detail }.into());
     }
     let mut bytes = vec![0; usize::try_from(most)?];
     match world {
-        Part::Builder => rand::rngs::SysRng
+        World::Builder => rand::rngs::SysRng
             .try_fill_bytes(&mut bytes)
             .map_err(|error| HostTrap::Host(format!("the system's source of randomness failed: {error}")))?,
-        Part::Destination => {}
+        World::Destination | World::Answers => {}
     }
     Ok(bytes)
 }
@@ -203,8 +204,8 @@ mod tests {
 
     #[test]
     fn a_destinations_randomness_is_none() {
-        assert_eq!(random(Part::Destination, 4).unwrap(), [0; 4]);
-        assert_ne!(random(Part::Builder, 32).unwrap(), [0; 32]);
-        assert!(random(Part::Builder, MOST_RANDOM_BYTES + 1).is_err());
+        assert_eq!(random(World::Destination, 4).unwrap(), [0; 4]);
+        assert_ne!(random(World::Builder, 32).unwrap(), [0; 32]);
+        assert!(random(World::Builder, MOST_RANDOM_BYTES + 1).is_err());
     }
 }

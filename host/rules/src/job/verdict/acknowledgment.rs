@@ -2,7 +2,8 @@
 //!
 //! A file counts only if the host read it itself, its name fits the contract's pattern, it was not there at the
 //! baseline, we did not write it, and either an expression matches its bytes or its name alone has an agreed meaning.
-//! It is about what the expression captured (`key`, `attempt`, `sha256`) and what its own name implies.
+//! It is about what the expression captured (`key`, `attempt`, `sha256`) and what its own name implies. Our file's
+//! name, its serial number or its reference stands for the key if it fits no other delivery ([`crate::job::quotes`]).
 //!
 //! If the contract has changed since the claim, the file is read by both versions. Both must say accepted, and one that
 //! says refused is enough. A file whose name the baseline did not cover can only count against a delivery.
@@ -10,15 +11,18 @@
 pub mod untied;
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use regex::bytes::Regex;
 
 use super::answer::{captured, is_garbled, reason, without_mark};
+use crate::answers::TieBy;
 use crate::job::answers::name_ties_the_key;
 use crate::job::contract::{Acknowledgment, Contract};
 use crate::job::evidence::Acknowledged;
 use crate::job::expression::compile;
 use crate::job::names::{NamePattern, Parts};
+use crate::job::quotes::{Fit, Fits, GROUPS, Quote};
 
 /// The most bytes of an acknowledgment that are read. Longer ones count for nothing, and a person reads them.
 pub const MAX_BYTES: usize = 64 * 1024;
@@ -80,6 +84,33 @@ struct Described {
     read: Option<(NamePattern, Vec<(&'static str, Regex)>)>,
     /// Files that say it by being there, in the order in which it counts.
     named: Vec<(&'static str, NamePattern)>,
+    /// Which deliveries the words in the file at hand fit.
+    fits: Fits,
+}
+
+/// What one statement in a file quotes besides a key, an attempt and a checksum.
+struct Quoted {
+    /// The partner's own words. Each must fit this delivery.
+    words: Vec<Quote>,
+    /// The part of our file's name that the pattern carries, if nothing else names the key.
+    own_name: Option<Quote>,
+}
+
+/// Whether one statement is about the delivery.
+enum Tie {
+    Ours(Acknowledged),
+    /// It fits this delivery and others.
+    Shared(Acknowledged),
+    NotOurs,
+}
+
+/// How a statement that fits several deliveries is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Doubt {
+    /// It counts for none of them, and a refusal keeps an acceptance in the same file from counting.
+    CountsForNone,
+    /// An acceptance may be this delivery's.
+    MayBeAccepted,
 }
 
 impl Reader {
@@ -106,11 +137,33 @@ impl Reader {
         })
     }
 
+    /// The words in the file that have to be looked up before it is read.
+    pub fn quotes(&self, file: File<'_>, parts: Parts<'_>) -> BTreeSet<Quote> {
+        let mut quotes = BTreeSet::new();
+        for described in &self.described {
+            described.each_statement(file, parts, |pattern, _, captured| {
+                let Quoted { words, own_name } = described.quoted(pattern, file.name, captured, parts);
+                quotes.extend(words.into_iter().chain(own_name));
+            });
+        }
+        quotes
+    }
+
+    /// Says which deliveries the [`Self::quotes`] of the next file fit. Without that, such words tie nothing.
+    pub fn set_fits(&mut self, fits: Fits) {
+        if let Some((last, earlier)) = self.described.split_last_mut() {
+            for described in earlier {
+                described.fits.clone_from(&fits);
+            }
+            last.fits = fits;
+        }
+    }
+
     /// What the file says of the delivery that `parts` name, or why it says nothing of it.
     pub fn read(&self, file: File<'_>, parts: Parts<'_>) -> Result<Acknowledged, Disregarded> {
         let mut strictest = self.missing.then_some(Err(Disregarded::NoneAgreed));
         for described in &self.described {
-            let reading = described.read(file, parts);
+            let reading = described.read(file, parts, Doubt::CountsForNone);
             strictest = Some(match strictest {
                 Some(earlier) if strictness(&earlier) >= strictness(&reading) => earlier,
                 Some(_) | None => reading,
@@ -126,9 +179,11 @@ impl Reader {
 }
 
 impl Reader {
-    /// The file as an acceptance by one of the contracts alone, shown to be new or not: the partner may have taken the delivery.
+    /// The file as an acceptance by one of the contracts alone, shown to be new or not, and perhaps of several deliveries: the
+    /// partner may have taken this one.
     pub fn perhaps_accepted(&self, file: File<'_>, parts: Parts<'_>) -> Option<Acknowledged> {
-        let mut readings = self.described.iter().filter_map(|described| described.read(file, parts).ok());
+        let mut readings =
+            self.described.iter().filter_map(|described| described.read(file, parts, Doubt::MayBeAccepted).ok());
         readings.find(|said| said.says == "accepted")
     }
 }
@@ -164,11 +219,12 @@ impl Described {
             names_reused,
             read: name.clone().map(|name| (name, expressions)),
             named: named.into_iter().filter_map(|(says, name)| Some((says, name.clone()?))).collect(),
+            fits: Fits::new(),
         })
     }
 
     /// What speaks against the delivery comes first, as in [`strictness`].
-    fn read(&self, file: File<'_>, parts: Parts<'_>) -> Result<Acknowledged, Disregarded> {
+    fn read(&self, file: File<'_>, parts: Parts<'_>, doubt: Doubt) -> Result<Acknowledged, Disregarded> {
         let named = self.named.iter().find(|(_, pattern)| pattern.matches(file.name, parts));
         let read = self.read.as_ref().filter(|(pattern, _)| pattern.matches(file.name, parts));
         if named.is_none() && read.is_none() {
@@ -182,10 +238,12 @@ impl Described {
         }
         // No two patterns of one contract stand for one name, so a file is either.
         match (named, read) {
-            (Some((says, pattern)), _) => {
-                self.about(pattern, says, file.name, |_| None, parts).ok_or(Disregarded::AboutAnother)
-            }
-            (None, Some((pattern, expressions))) => self.read_bytes(pattern, expressions, file, parts),
+            (Some((says, pattern)), _) => match self.about(pattern, says, file.name, &|_| None, parts) {
+                Tie::Ours(said) => Ok(said),
+                Tie::Shared(said) if doubt == Doubt::MayBeAccepted => Ok(said),
+                Tie::Shared(_) | Tie::NotOurs => Err(Disregarded::AboutAnother),
+            },
+            (None, Some((pattern, expressions))) => self.read_bytes(pattern, expressions, file, parts, doubt),
             (None, None) => Err(Disregarded::OtherName),
         }
     }
@@ -196,60 +254,106 @@ impl Described {
         expressions: &[(&'static str, Regex)],
         file: File<'_>,
         parts: Parts<'_>,
+        doubt: Doubt,
     ) -> Result<Acknowledged, Disregarded> {
         if file.bytes.len() > MAX_BYTES {
             return Err(Disregarded::TooLong);
         }
         let text = without_mark(file.bytes);
-        let mut about_another = false;
+        let (mut about_another, mut may_be_against) = (false, false);
         for (says, expression) in expressions {
             let mut best: Option<Acknowledged> = None;
             for found in expression.captures_iter(&text).filter(|found| *says != "accepted" || !is_garbled(found)) {
-                match self.about(pattern, says, file.name, |group| captured(&found, group), parts) {
-                    None => about_another = true,
-                    Some(named) => {
-                        if best.as_ref().is_none_or(|best| precision(best) < precision(&named)) {
-                            best = Some(Acknowledged { reason: reason(&found), ..named });
-                        }
+                let named = match self.about(pattern, says, file.name, &|group| captured(&found, group), parts) {
+                    Tie::Ours(named) => named,
+                    Tie::Shared(named) if doubt == Doubt::MayBeAccepted && *says == "accepted" => named,
+                    tie @ (Tie::Shared(_) | Tie::NotOurs) => {
+                        may_be_against |= matches!(tie, Tie::Shared(_)) && *says != "accepted";
+                        about_another = true;
+                        continue;
                     }
+                };
+                if best.as_ref().is_none_or(|best| precision(best) < precision(&named)) {
+                    best = Some(Acknowledged { reason: reason(&found), ..named });
                 }
             }
-            if let Some(best) = best {
+            let is_withheld = *says == "accepted" && may_be_against && doubt == Doubt::CountsForNone;
+            if let Some(best) = best.filter(|_| !is_withheld) {
                 return Ok(best);
             }
         }
         Err(if about_another { Disregarded::AboutAnother } else { Disregarded::SaysNothing })
     }
 
-    /// What one answer names; `None` if that is another delivery, or none at all.
-    fn about(
+    /// Visits what the file says: once for a name that says it, or for each match of an expression.
+    fn each_statement(
         &self,
-        pattern: &NamePattern,
-        says: &str,
-        name: &str,
-        captured: impl Fn(&str) -> Option<String>,
+        file: File<'_>,
         parts: Parts<'_>,
-    ) -> Option<Acknowledged> {
-        let key = captured("key").or_else(|| self.key_in_name(pattern, name, parts).then(|| parts.key.to_owned()));
+        mut visit: impl FnMut(&NamePattern, &'static str, Captured<'_>),
+    ) {
+        if let Some((says, pattern)) = self.named.iter().find(|(_, pattern)| pattern.matches(file.name, parts)) {
+            return visit(pattern, says, &|_| None);
+        }
+        let read = self.read.as_ref().filter(|(pattern, _)| pattern.matches(file.name, parts));
+        let Some((pattern, expressions)) = read else { return };
+        let text = without_mark(file.bytes);
+        for (says, expression) in expressions {
+            for found in expression.captures_iter(&text) {
+                visit(pattern, says, &|group| captured(&found, group));
+            }
+        }
+    }
+
+    /// What one statement names.
+    fn about(&self, pattern: &NamePattern, says: &str, name: &str, captured: Captured<'_>, parts: Parts<'_>) -> Tie {
+        let Quoted { words, own_name } = self.quoted(pattern, name, captured, parts);
+        if !words.iter().all(|word| matches!(self.fit(word), Some(Fit::Only | Fit::Several))) {
+            return Tie::NotOurs;
+        }
+        let has = |fit| words.iter().chain(&own_name).any(|word| self.fit(word) == Some(fit));
+        let is_tied = self.key_in_name(pattern, name, parts) || has(Fit::Only);
+        let key = captured("key").or_else(|| is_tied.then(|| parts.key.to_owned()));
         let attempt = captured("attempt").or_else(|| pattern.names_the_attempt().then(|| parts.attempt.to_owned()));
         let sha256 = captured("sha256").map(|digest| digest.to_ascii_lowercase());
         let for_us = key.as_deref().is_none_or(|key| key == parts.key)
             && attempt.as_deref().is_none_or(|attempt| attempt.eq_ignore_ascii_case(parts.attempt));
-        let names_something = key.is_some() || attempt.is_some() || sha256.is_some();
-        (for_us && names_something).then(|| Acknowledged {
-            name: name.to_owned(),
-            says: says.to_owned(),
-            key,
-            attempt,
-            sha256,
-            reason: None,
-        })
+        let said = Acknowledged { name: name.to_owned(), says: says.to_owned(), key, attempt, sha256, reason: None };
+        if !for_us {
+            Tie::NotOurs
+        } else if said.key.is_some() || said.attempt.is_some() {
+            Tie::Ours(said)
+        } else if has(Fit::Several) {
+            // A checksum does not tell them apart, because two deliveries can have the same content.
+            Tie::Shared(Acknowledged { key: Some(parts.key.to_owned()), ..said })
+        } else if said.sha256.is_some() {
+            Tie::Ours(said)
+        } else {
+            Tie::NotOurs
+        }
+    }
+
+    fn quoted(&self, pattern: &NamePattern, name: &str, captured: Captured<'_>, parts: Parts<'_>) -> Quoted {
+        let mut words: Vec<Quote> =
+            GROUPS.into_iter().filter_map(|kind| Some(Quote::new(kind, &captured(kind.code())?))).collect();
+        words.extend(pattern.serials_in(name, parts).into_iter().map(|serial| Quote::new(TieBy::Serial, serial)));
+        let is_needed = !self.names_reused && captured("key").is_none() && !self.key_in_name(pattern, name, parts);
+        Quoted { words, own_name: is_needed.then(|| pattern.quoted_name(parts)).flatten() }
+    }
+
+    /// A reused name is never one delivery's alone, even while the record has only one.
+    fn fit(&self, quote: &Quote) -> Option<Fit> {
+        let is_reused = self.names_reused && [TieBy::Name.code(), TieBy::Stem.code()].contains(&quote.kind);
+        self.fits.get(quote).map(|fit| if is_reused && *fit == Fit::Only { Fit::Several } else { *fit })
     }
 
     fn key_in_name(&self, pattern: &NamePattern, name: &str, parts: Parts<'_>) -> bool {
         name_ties_the_key(pattern, name, self.names_reused, parts)
     }
 }
+
+/// Gives what a statement has captured in the group of this name.
+type Captured<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// How much an acknowledgment pins down: an attempt, content, a key.
 type Precision = (bool, bool, bool);
@@ -258,5 +362,7 @@ fn precision(acknowledged: &Acknowledged) -> Precision {
     (acknowledged.attempt.is_some(), acknowledged.sha256.is_some(), acknowledged.key.is_some())
 }
 
+#[cfg(test)]
+mod quotes_tests;
 #[cfg(test)]
 mod tests;

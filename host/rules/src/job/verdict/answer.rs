@@ -5,6 +5,9 @@ use std::borrow::Cow;
 use encoding_rs::Encoding;
 use regex::bytes::Captures;
 
+use crate::answers::TieBy;
+use crate::job::quotes::GROUPS;
+
 /// Most characters of a partner's reason.
 pub const REASON: usize = 200;
 
@@ -23,7 +26,10 @@ pub fn captured(found: &Captures<'_>, group: &str) -> Option<String> {
 
 /// True if it names a delivery in a way that cannot be read. The file's name must not stand in for that.
 pub fn is_garbled(found: &Captures<'_>) -> bool {
-    ["key", "attempt", "sha256"].iter().any(|group| found.name(group).is_some() && captured(found, group).is_none())
+    ["key", "attempt", "sha256"]
+        .into_iter()
+        .chain(GROUPS.map(TieBy::code))
+        .any(|group| found.name(group).is_some() && captured(found, group).is_none())
 }
 
 /// The partner's reason on one line, whatever their files' lines end with.

@@ -365,14 +365,13 @@ fn said(record: &OnRecord<'_>, acknowledged: &Acknowledged) -> Acceptance {
     match acknowledged.says.as_str() {
         "refused" => Acceptance::Refused,
         "duplicate" => Acceptance::Duplicate,
-        "accepted" if ours == Some(false) => Acceptance::OtherContent,
-        "accepted" if for_attempt.is_some() => Acceptance::Tied,
-        "accepted"
-            if ours == Some(true) && others(record.expected, record.others) != CompetingAttempts::SameContent =>
-        {
+        _ if !acknowledged.proves_arrival() => Acceptance::None,
+        _ if ours == Some(false) => Acceptance::OtherContent,
+        _ if for_attempt.is_some() => Acceptance::Tied,
+        _ if ours == Some(true) && others(record.expected, record.others) != CompetingAttempts::SameContent => {
             Acceptance::Tied
         }
-        "accepted" if for_key.is_some() => Acceptance::KeyOnly { sole: record.attempts_past_the_fence == 1 },
+        _ if for_key.is_some() => Acceptance::KeyOnly { sole: record.attempts_past_the_fence == 1 },
         _ => Acceptance::None,
     }
 }

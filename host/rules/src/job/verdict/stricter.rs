@@ -53,16 +53,19 @@ pub fn stricter(then: &Contract, now: &Contract) -> Contract {
     }
 }
 
-/// Every auxiliary file that either names; a trigger if either says so, before the publish only if both do.
+/// Every auxiliary file that either names; a trigger if either says so, before the publish or a receipt only if both do.
 fn demanded(then: &[Auxiliary], now: &[Auxiliary]) -> Vec<Auxiliary> {
     let mut all: Vec<Auxiliary> = Vec::new();
     for (wanted, elsewhere) in then.iter().map(|one| (one, now)).chain(now.iter().map(|one| (one, then))) {
-        if all.iter().any(|known| known.name == wanted.name) {
+        if all.iter().any(|known| known.name.as_str() == wanted.name.as_str()) {
             continue;
         }
-        let other = elsewhere.iter().find(|other| other.name == wanted.name);
+        let other = elsewhere.iter().find(|other| other.name.as_str() == wanted.name.as_str());
+        let mut name = wanted.name.clone();
+        let periods = wanted.removed_within().zip(other.and_then(Auxiliary::removed_within));
+        name.removed_within = periods.map(|(one, other)| one.max(other));
         all.push(Auxiliary {
-            name: wanted.name.clone(),
+            name,
             trigger: wanted.trigger || other.is_some_and(|other| other.trigger),
             before_publish: wanted.before_publish && other.is_some_and(|other| other.before_publish),
         });

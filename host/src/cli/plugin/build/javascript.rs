@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use semver::Version;
 use tokio::process::Command;
-use waybill_bundle::Part;
+use waybill_bundle::World;
 
 use super::steps::{Fault, Steps, answers, end_of, says};
 use super::{node, tools};
@@ -17,7 +17,7 @@ const INSTALL: &str = "install it from nodejs.org, or run `npm install --prefix 
 /// A component that was made with other options is built again.
 pub(super) const OPTIONS: [&str; 4] = ["--disable", "http", "fetch-event", "stdio"];
 
-pub(super) async fn build(steps: &Steps, bundle: &Path, part: Part, tools: &Path, into: &Path) -> Result<(), Fault> {
+pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, tools: &Path, into: &Path) -> Result<(), Fault> {
     let Some(version) = says("node", &["--version"]).await else {
         return Err(anyhow::anyhow!("Node.js, which JavaScript plugins need, was not found: {INSTALL}").into());
     };
@@ -67,7 +67,7 @@ pub(super) async fn build(steps: &Steps, bundle: &Path, part: Part, tools: &Path
         .args(OPTIONS)
         .arg("--out")
         .arg(into);
-    let Some(mut said) = steps.run(&format!("building the {} from JavaScript", part.name()), &mut componentize).await?
+    let Some(mut said) = steps.run(&format!("building the {} from JavaScript", part.noun()), &mut componentize).await?
     else {
         return Ok(());
     };

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use sha2::Digest as _;
-use waybill_bundle::Part;
+use waybill_bundle::World;
 use waybill_rules::job::facts::Sha256;
 
 use crate::cli::plugin::sources::{files, modified};
@@ -21,8 +21,8 @@ pub(super) struct Made {
 
 impl Made {
     /// `options` are the compiler's. Returns `None` if the sources cannot be read; the build then reports why.
-    pub fn of(tools: &Path, bundle: &Path, part: Part, options: &[&str]) -> Option<Self> {
-        let apart = Part::ALL.into_iter().filter(|other| *other != part).map(Part::name).chain(["tests"]);
+    pub fn of(tools: &Path, bundle: &Path, part: World, options: &[&str]) -> Option<Self> {
+        let apart = World::ALL.into_iter().filter(|other| *other != part).map(World::name).chain(["tests"]);
         let apart: Vec<PathBuf> = apart.map(|name| bundle.join(name)).collect();
         let mut sources = files(bundle);
         sources.retain(|path| path.parent() != Some(bundle) && !apart.iter().any(|apart| path.starts_with(apart)));

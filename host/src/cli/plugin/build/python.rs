@@ -4,7 +4,7 @@ use std::path::Path;
 
 use semver::Version;
 use tokio::process::Command;
-use waybill_bundle::Part;
+use waybill_bundle::World;
 
 use super::steps::{Fault, Steps, answers, end_of, says};
 use super::tools;
@@ -16,7 +16,7 @@ const COMPONENTIZE: &str = "import sys; from componentize_py import script; sys.
 const OLDEST: Version = Version::new(3, 10, 0);
 const VERSION: &str = "import sys; print('%d.%d.%d' % sys.version_info[:3])";
 
-pub(super) async fn build(steps: &Steps, bundle: &Path, part: Part, tools: &Path, into: &Path) -> Result<(), Fault> {
+pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, tools: &Path, into: &Path) -> Result<(), Fault> {
     let Some(version) = says("python3", &["-c", VERSION]).await else {
         return Err(anyhow::anyhow!(
             "Python 3 with venv and pip was not found: install it (on Debian, the packages python3 and python3-venv)"
@@ -68,7 +68,7 @@ pub(super) async fn build(steps: &Steps, bundle: &Path, part: Part, tools: &Path
         .arg(bundle.join("wit"))
         .args(["--world", part.name(), "componentize", "--python-path", ".", part.name(), "--output"])
         .arg(into);
-    match steps.run(&format!("building the {} from Python", part.name()), &mut componentize).await? {
+    match steps.run(&format!("building the {} from Python", part.noun()), &mut componentize).await? {
         None => Ok(()),
         Some(said) => Err(Fault::Sources { what: format!("{}/{0}.py does not build", part.name()), said }),
     }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use tokio::process::Command;
-use waybill_bundle::Part;
+use waybill_bundle::World;
 
 use super::steps::{Fault, Steps, answers};
 
@@ -13,7 +13,7 @@ const TARGET: &str = "wasm32-unknown-unknown";
 const DEBIAN_CARGO: &str = "/usr/bin/cargo";
 const DEBIAN_RUSTC: &str = "/usr/bin/rustc";
 
-pub(super) async fn build(steps: &Steps, bundle: &Path, part: Part, into: &Path) -> Result<(), Fault> {
+pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, into: &Path) -> Result<(), Fault> {
     let sources = bundle.join(part.name());
     let library = library(&sources)?;
     // Each plugin gets its own call of cargo. One call would enable the features of both, and a plugin must not contain the
@@ -23,7 +23,7 @@ pub(super) async fn build(steps: &Steps, bundle: &Path, part: Part, into: &Path)
         .current_dir(&sources)
         .args(["--release", "--target", TARGET, "--message-format", "json-render-diagnostics"])
         .kill_on_drop(true);
-    steps.begin(&format!("building the {} from Rust", part.name()));
+    steps.begin(&format!("building the {} from Rust", part.noun()));
     let done = cargo.stdin(std::process::Stdio::null()).output().await.context("cargo cannot be run")?;
     if !done.status.success() {
         return Err(Fault::Sources {

@@ -61,9 +61,11 @@ pub(super) fn report(report: &Report, blessed: bool) -> String {
         for session in &case.sessions {
             text += &one_session(session);
         }
-        let written = |name: &str| blessed && matches!(name, "golden file" | "file beside");
-        for check in
-            case.checks.iter().filter(|check| check.passed && (written(check.name) || check.name == "deliveries"))
+        let written = |name: &str| blessed && matches!(name, "golden file" | "file beside" | "findings");
+        for check in case
+            .checks
+            .iter()
+            .filter(|check| check.passed && (written(check.name) || matches!(check.name, "deliveries" | "tie")))
         {
             text += &indented(&format!("  {}: {}", case.name, check.says), 4);
         }

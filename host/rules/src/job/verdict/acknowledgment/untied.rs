@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Described, Disregarded, File, Reader};
-use crate::job::names::Parts;
-use crate::job::verdict::answer::{captured, without_mark};
+use super::{Captured, Described, Disregarded, Doubt, File, Quoted, Reader, Tie};
+use crate::job::names::{NamePattern, Parts};
+use crate::job::quotes::{Fit, Quote};
 
 /// Most characters of a partner's word that are quoted.
 const QUOTED: usize = 80;
@@ -20,43 +20,77 @@ pub struct Untied {
     other_keys: BTreeSet<(&'static str, String)>,
     /// Why no look at any delivery can tie it, where the file alone shows that.
     hopeless: Option<String>,
+    is_shared: bool,
 }
 
 impl Untied {
     /// `None` if the file is about this delivery, or was set aside for another reason.
     pub fn of(reader: &Reader, file: File<'_>, parts: Parts<'_>) -> Option<Self> {
-        let described = reader.described.iter().find(|one| one.read(file, parts) == Err(Disregarded::AboutAnother))?;
-        let mut untied = Self { file: file.name.to_owned(), other_keys: BTreeSet::new(), hopeless: None };
-        match described.named.iter().find(|(_, pattern)| pattern.matches(file.name, parts)) {
-            Some((says, _)) => untied.hopeless = Some(format!("it says {says}, and its name could be any delivery's")),
-            None => untied.read(described, file, parts),
-        }
+        let is_untied =
+            |one: &&Described| one.read(file, parts, Doubt::CountsForNone) == Err(Disregarded::AboutAnother);
+        let described = reader.described.iter().find(is_untied)?;
+        let mut untied =
+            Self { file: file.name.to_owned(), other_keys: BTreeSet::new(), hopeless: None, is_shared: false };
+        described.each_statement(file, parts, |pattern, says, captured| {
+            let why = untied.weigh(described, pattern, says, captured, parts);
+            untied.hopeless = untied.hopeless.take().or(why);
+        });
         Some(untied)
     }
 
-    fn read(&mut self, described: &Described, file: File<'_>, parts: Parts<'_>) {
-        let Some((pattern, expressions)) = &described.read else { return };
-        let (text, is_named_for_us) = (without_mark(file.bytes), described.key_in_name(pattern, file.name, parts));
-        for (says, expression) in expressions {
-            for found in expression.captures_iter(&text) {
-                let why = match (captured(&found, "key").filter(|key| key != parts.key), captured(&found, "attempt")) {
-                    (Some(key), _) if is_named_for_us => {
-                        format!("its name is this delivery's, and it says {says} of {}", quoted(&key))
-                    }
-                    (Some(key), _) => {
-                        self.other_keys.insert((says, key));
-                        continue;
-                    }
-                    // It is the answer to another attempt.
-                    (None, Some(attempt)) if uuid::Uuid::try_parse(&attempt).is_ok() => continue,
-                    (None, Some(attempt)) => {
-                        format!("it says {says} of {}, which is no attempt's id", quoted(&attempt))
-                    }
-                    (None, None) => format!("it says {says}, and names no delivery"),
-                };
-                self.hopeless.get_or_insert(why);
+    /// Returns why no look can tie this statement, if that is so.
+    fn weigh(
+        &mut self,
+        described: &Described,
+        pattern: &NamePattern,
+        says: &'static str,
+        captured: Captured<'_>,
+        parts: Parts<'_>,
+    ) -> Option<String> {
+        let Quoted { words, own_name } = described.quoted(pattern, &self.file, captured, parts);
+        let fitting = |fit| words.iter().chain(&own_name).find(|word| described.fit(word) == fit);
+        let of = |Quote { kind, word }: &Quote| format!("it says {says} of the {kind} {}", quoted(word));
+        let is_named_for_us = described.key_in_name(pattern, &self.file, parts);
+        match (captured("key").filter(|key| key != parts.key), captured("attempt")) {
+            (Some(key), _) if is_named_for_us => {
+                return Some(format!("its name is this delivery's, and it says {says} of {}", quoted(&key)));
             }
+            (Some(key), _) => {
+                self.other_keys.insert((says, key));
+                return None;
+            }
+            (None, Some(attempt)) if attempt.eq_ignore_ascii_case(parts.attempt) && !words.is_empty() => {}
+            // It is the answer to another attempt.
+            (None, Some(attempt)) if uuid::Uuid::try_parse(&attempt).is_ok() => return None,
+            (None, Some(attempt)) => {
+                return Some(format!("it says {says} of {}, which is no attempt's id", quoted(&attempt)));
+            }
+            (None, None) => {}
         }
+        if let Some(word) = words.iter().find(|word| described.fit(word).is_none()) {
+            return Some(format!("{}, which fits no delivery", of(word)));
+        }
+        if let Some(word) = words.iter().find(|word| described.fit(word) == Some(Fit::Another)) {
+            let names_us = is_named_for_us || captured("key").is_some() || fitting(Some(Fit::Only)).is_some();
+            return names_us.then(|| format!("it names this delivery, and {}, which is another one's", of(word)));
+        }
+        if fitting(Some(Fit::SameKey)).is_some() {
+            return None;
+        }
+        if let Tie::Shared(_) = described.about(pattern, says, &self.file, captured, parts) {
+            self.is_shared = true;
+            return fitting(Some(Fit::Several)).map(|word| format!("{}, which fits several deliveries", of(word)));
+        }
+        Some(if described.named.iter().any(|(_, named)| named == pattern) {
+            format!("it says {says}, and its name could be any delivery's")
+        } else {
+            format!("it says {says}, and names no delivery")
+        })
+    }
+
+    /// True if something in the file fits both this delivery and others.
+    pub const fn is_shared(&self) -> bool {
+        self.is_shared
     }
 
     /// The other delivery keys that the file names.

@@ -1,16 +1,18 @@
-//! The adapter for 0.3.0, the newest version. It converts nothing.
+//! The adapter for 0.4.0, the newest version. It converts nothing, and also serves 0.3.0, whose exports are the same.
 
 use async_trait::async_trait;
 use wasmtime::Store;
 use wasmtime::component::Resource;
 use waybill_remote::{Reader, Writer};
 
-use super::{BuilderWorld, CallResult, Configurable, Delivery, DestinationWorld};
+use super::{AnswersWorld, BuilderWorld, CallResult, Configurable, Delivery, DestinationWorld};
+pub(super) use crate::sandbox::bindings::answers::AnswersPre;
 pub(super) use crate::sandbox::bindings::builder::BuilderPre;
 pub(super) use crate::sandbox::bindings::destination::DestinationPre;
 use crate::sandbox::bindings::evidence::{Listing, Observation, Receipt};
+use crate::sandbox::bindings::findings::{FileKind, Meaning};
 use crate::sandbox::bindings::settings::Declaration;
-use crate::sandbox::bindings::types::Job;
+use crate::sandbox::bindings::types::{Job, Setting};
 use crate::sandbox::resources::OutputFile;
 use crate::sandbox::worlds::State;
 
@@ -83,5 +85,20 @@ impl Configurable for DestinationPre<State> {
 
     async fn check(&self, store: &mut Store<State>, job: &Job) -> CallResult<()> {
         self.instantiate_async(&mut *store).await?.call_check(store, job).await
+    }
+}
+
+#[async_trait]
+impl AnswersWorld for AnswersPre<State> {
+    async fn settings(&self, store: &mut Store<State>) -> wasmtime::Result<Option<Vec<Declaration>>> {
+        self.instantiate_async(&mut *store).await?.call_declare(store).await
+    }
+
+    async fn meanings(&self, store: &mut Store<State>, settings: &[Setting]) -> CallResult<Vec<Meaning>> {
+        self.instantiate_async(&mut *store).await?.call_meanings(store, settings).await
+    }
+
+    async fn read_answer(&self, store: &mut Store<State>, name: &str, settings: &[Setting]) -> CallResult<FileKind> {
+        self.instantiate_async(&mut *store).await?.call_read_answer(store, name, settings).await
     }
 }

@@ -1,0 +1,28 @@
+//! Why a round could not fetch or read everything. The next round tries again.
+
+use waybill_remote::{ConnectError, RemoteError};
+use waybill_spool::SpoolError;
+use waybill_store::StoreError;
+use waybill_uploads::UploadError;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RoundError {
+    #[error("all sessions that the server allows are in use")]
+    NoFreeSession,
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
+    #[error("the folder {folder:?} cannot be listed ({error}); check `name` under [answers] in partner.toml")]
+    Listing { folder: String, error: RemoteError },
+    #[error("the folder has more than {0} answers, so some may be missed; have old ones moved away")]
+    TooMany(usize),
+    #[error("the answer {name:?} cannot be fetched: {error}")]
+    Download { name: String, error: RemoteError },
+    #[error("an answer could not be read: {0}")]
+    Reading(String),
+    #[error(transparent)]
+    Spool(#[from] SpoolError),
+    #[error(transparent)]
+    Upload(#[from] UploadError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}

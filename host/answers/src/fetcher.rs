@@ -1,0 +1,101 @@
+//! The duty that makes the rounds that are due.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+use waybill_plugin::Registry;
+use waybill_remote::SessionCache;
+use waybill_spool::Spool;
+use waybill_store::answers::fetching::{self, Round};
+use waybill_store::{Pool, StoreError};
+use waybill_uploads::Uploads;
+
+use crate::visit::Visit;
+use crate::{folder, reading};
+
+/// How many destinations are visited at once, so that a slow partner does not delay the others.
+const AT_ONCE: usize = 4;
+/// After a host has died in a round, its destination waits this long for another host.
+const LEASE: Duration = Duration::from_secs(30);
+/// How often further rounds are looked for while some are under way.
+const POLL_DURING_ROUNDS: Duration = Duration::from_secs(1);
+
+/// Runs beside a worker, under its login and with its sessions.
+pub struct AnswerFetcher {
+    pub pool: Pool,
+    pub registry: Registry,
+    pub sessions: SessionCache,
+    pub spool: Spool,
+    pub uploads: Uploads,
+    /// Ends the rounds that are under way. What they have not finished is done again.
+    pub stop: CancellationToken,
+}
+
+impl AnswerFetcher {
+    /// Makes rounds until none is due and none is under way.
+    pub fn run_once(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async {
+            let mut under_way = FuturesUnordered::new();
+            loop {
+                let served = self.served();
+                if !served.is_empty() && !self.stop.is_cancelled() {
+                    fetching::request_looks(&self.pool).await?;
+                    while under_way.len() < AT_ONCE
+                        && let Some(round) = fetching::claim(&self.pool, &served, LEASE).await?
+                    {
+                        under_way.push(self.make_round(round));
+                    }
+                }
+                match tokio::time::timeout(POLL_DURING_ROUNDS, under_way.next()).await {
+                    Ok(None) => return Ok(()),
+                    Ok(Some(ended)) => ended?,
+                    Err(_) => {}
+                }
+            }
+        })
+    }
+
+    /// Returns the served destinations that have a reader, each with the digest of its rules for answers.
+    fn served(&self) -> Vec<(Uuid, String)> {
+        let bundles = self.registry.bundles();
+        let destinations = bundles.iter().flat_map(|bundle| &bundle.destinations);
+        destinations.filter_map(|one| Some((one.id, one.answer_rules()?.digest.clone()))).collect()
+    }
+
+    async fn make_round(&self, round: Round) -> Result<(), StoreError> {
+        let problem = tokio::select! {
+            problem = self.visit(round) => problem,
+            () = self.stop.cancelled() => None,
+            never = self.keep_lease(round) => match never {},
+        };
+        if let Some(problem) = &problem {
+            tracing::warn!(destination = %round.destination, problem, "not all answers could be fetched; trying again");
+        }
+        fetching::finish(&self.pool, round, problem.as_deref()).await
+    }
+
+    /// Returns why the round could not do everything, if it could not.
+    async fn visit(&self, round: Round) -> Option<String> {
+        let served = self.registry.find(round.destination)?;
+        let Self { pool, spool, uploads, .. } = self;
+        let visit = Visit { pool, spool, uploads, served: &served, rules: served.destination.answer_rules()?, round };
+        let fetched = folder::fetch_new(&visit, &self.sessions).await;
+        // What was stored before a failure is read all the same.
+        let read = reading::read_stored(&visit).await;
+        fetched.and(read).err().map(|error| error.to_string())
+    }
+
+    async fn keep_lease(&self, round: Round) -> Infallible {
+        loop {
+            tokio::time::sleep(LEASE / 3).await;
+            if let Err(error) = fetching::renew(&self.pool, round, LEASE).await {
+                tracing::warn!(destination = %round.destination, %error, "the lease on a folder of answers was not renewed");
+            }
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Lists a destination's folder of answers, and stores each file that is new.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use uuid::Uuid;
+use waybill_remote::{ConnectError, Session, SessionCache};
+use waybill_rules::job::facts::{Entry, Found};
+use waybill_spool::SpoolFile;
+use waybill_store::answers::fetching::{self, StoredContent};
+use waybill_store::{self as store, SessionSlot};
+
+use crate::error::RoundError;
+use crate::visit::Visit;
+
+/// The most answers that one listing takes.
+const MOST_LISTED: usize = 100_000;
+/// How much of a file one request reads.
+const BLOCK_BYTES: u32 = 4 << 20;
+/// A new file is fetched only if it stays unchanged for this long, because the partner may still be writing it.
+const UNCHANGED_FOR: Duration = Duration::from_secs(1);
+const SESSION_WITHIN: Duration = Duration::from_mins(1);
+
+pub(crate) async fn fetch_new(visit: &Visit<'_>, sessions: &SessionCache) -> Result<(), RoundError> {
+    let (destination, account) = (visit.round.destination, visit.served.destination.account());
+    let slot = SessionSlot::wait(visit.pool, destination, SESSION_WITHIN).await?.ok_or(RoundError::NoFreeSession)?;
+    let login = store::RefusedLogin { destination, attempt: None, began: Instant::now(), idle: sessions.idle_time() };
+    let session = match sessions.checkout_account(destination, &account).await {
+        Ok(session) => session,
+        Err(error) => {
+            let is_crowded = matches!(error, ConnectError::Credential { .. })
+                && store::blame_other_session(visit.pool, &login).await?;
+            // Further logins could get the account locked.
+            if error.needs_attention() && !is_crowded {
+                store::mark_attention(visit.pool, destination, &error.to_string()).await?;
+            }
+            return Err(error.into());
+        }
+    };
+    let fetched = fetch_over(visit, &session).await;
+    // A kept session would hold a place at a server that limits them.
+    session.close().await;
+    drop(slot);
+    fetched
+}
+
+async fn fetch_over(visit: &Visit<'_>, session: &Session) -> Result<(), RoundError> {
+    let (pattern, folder) = (visit.rules.name.clone(), visit.rules.name.folder());
+    let listed = session.list(folder, visit.rules.name.prefix(), MOST_LISTED, move |name| pattern.matches(name)).await;
+    let mut files = listed.map_err(|error| RoundError::Listing { folder: folder.to_owned(), error })?;
+    let mut result = if files.len() < MOST_LISTED { Ok(()) } else { Err(RoundError::TooMany(MOST_LISTED)) };
+    files.retain(|file| file.kind != "directory");
+    files.sort_by(|one, other| (one.modified, &one.name).cmp(&(other.modified, &other.name)));
+    let new = fetching::note_listing(visit.pool, visit.round, &visit.rules.digest, &files).await?;
+    if !new.places.is_empty() {
+        tokio::time::sleep(UNCHANGED_FOR).await;
+    }
+    let new_files = new.places.iter().filter_map(|place| files.get(usize::try_from(*place).ok()?));
+    // The answers of one listing follow each other in the order of the partner's own times.
+    for (file, order) in new_files.zip(0..) {
+        let content = match download(visit, session, file).await {
+            Ok(Download::Changing) => continue,
+            Ok(Download::TooLarge) => None,
+            Ok(Download::Whole(fetched)) => {
+                let content =
+                    StoredContent { upload: Uuid::new_v4(), bytes: fetched.bytes(), sha256: fetched.sha256() };
+                visit.uploads.store(visit.pool, content.upload, &fetched).await?;
+                Some(content)
+            }
+            // One file that we may not read does not hide the others.
+            Err(error @ RoundError::Download { .. }) if session.is_usable() => {
+                result = result.and(Err(error));
+                continue;
+            }
+            Err(error) => return Err(error),
+        };
+        let listed_at = new.listed_at + Duration::from_micros(order);
+        fetching::add_answer(visit.pool, visit.round, file, listed_at, content.as_ref()).await?;
+        if let Some(content) = content {
+            store::uploads::hand_over(visit.pool, &[content.upload]).await?;
+        }
+    }
+    result
+}
+
+enum Download {
+    Whole(SpoolFile),
+    TooLarge,
+    /// It is no longer as it was listed, so a later round fetches it.
+    Changing,
+}
+
+async fn download(visit: &Visit<'_>, session: &Session, file: &Entry) -> Result<Download, RoundError> {
+    let failed = |error| RoundError::Download { name: file.name.clone(), error };
+    let is_as_listed = |found: &Entry| (found.bytes, found.modified) == (file.bytes, file.modified);
+    let before = session.stat(&file.name).await.map_err(failed)?;
+    match &before {
+        Found::Absent => return Ok(Download::Changing),
+        // The listing shows a link, and this shows the file behind it.
+        Found::Present(found) if found.kind == file.kind && !is_as_listed(found) => return Ok(Download::Changing),
+        Found::Present(_) | Found::NotVisible { .. } | Found::Unknown { .. } => {}
+    }
+    if file.bytes > Some(visit.rules.most_bytes) {
+        return Ok(Download::TooLarge);
+    }
+    let mut draft = visit.spool.create(u64::MAX)?;
+    loop {
+        let block = session.read(&file.name, draft.bytes(), BLOCK_BYTES).await.map_err(failed)?;
+        draft.write(&block).await?;
+        if draft.bytes() > visit.rules.most_bytes {
+            return Ok(Download::TooLarge);
+        }
+        if block.len() < BLOCK_BYTES as usize {
+            break;
+        }
+    }
+    // Some servers remove a file once it has been read. Then this copy is the only one, whatever the server says next.
+    if matches!(session.stat(&file.name).await, Ok(after @ Found::Present(_)) if after != before) {
+        return Ok(Download::Changing);
+    }
+    Ok(Download::Whole(draft.finish().await?))
+}

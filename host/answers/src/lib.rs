@@ -1,0 +1,13 @@
+//! Fetches the partner's answers, has the bundle's reader read them, and records what it finds.
+//!
+//! A round at a destination has two steps. `folder` stores each new file as it was fetched, and changes nothing at the
+//! partner. `reading` then reads what is stored, so an answer survives a crash even if the partner offers it only once.
+//! The database ties the findings to jobs and adds them up.
+
+mod error;
+mod fetcher;
+mod folder;
+mod reading;
+mod visit;
+
+pub use fetcher::AnswerFetcher;

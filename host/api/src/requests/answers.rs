@@ -1,0 +1,224 @@
+//! The partners' answers: what they say of a job, and a person's decisions about those that fit none.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_operations::answers::{self, AnswerDetails, AnswersOfJob, TieRequest};
+use waybill_operations::{OperationError, destinations};
+use waybill_rules::access::AccessRole;
+use waybill_rules::job::status::Role;
+use waybill_store::answers::read::{self, Answer, RowVerdict};
+
+use super::fields::{Done, Limit, Page, Words};
+use super::kept_files::{DownloadKeptFile, PreviewKeptFile};
+use crate::operation::{Context, Operation, Result};
+use crate::route::Route;
+
+/// The reader's login cannot read the parts of answers, because their table also has content.
+const fn reading(name: &'static str, path: &'static str) -> Route {
+    Route { login: Role::Api, ..Route::get(name, path) }
+}
+
+fn cursor<T: std::str::FromStr>(typed: Option<String>) -> Result<Option<T>> {
+    let wrong = |_| OperationError::invalid("the cursor must be the `next` of an earlier page");
+    typed.map(|typed| typed.parse().map_err(wrong)).transpose()
+}
+
+/// List the partner's answers to a job, or to all files of its set, and say what they add up to.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ListAnswersOfJob {
+    /// The job's delivery key, its id, or the beginning of that.
+    pub job: String,
+}
+
+impl Operation for ListAnswersOfJob {
+    type Answer = AnswersOfJob;
+    const ROUTE: Route = reading("job.answers", "/jobs/{job}/answers");
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        answers::of_job(&context.pool, context.job(&self.job).await?).await
+    }
+}
+
+/// List the rows of a job or its set that the partner has named and not accepted, with their keys and reasons.
+///
+/// A reason that they give for the whole file comes first. Each request is in the audit.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ListRefusedRows {
+    /// The job's delivery key, its id, or the beginning of that.
+    pub job: String,
+    #[serde(default)]
+    pub limit: Limit,
+    /// The `next` of the page before.
+    pub cursor: Option<String>,
+}
+
+impl Operation for ListRefusedRows {
+    type Answer = Page<RowVerdict>;
+    const ROUTE: Route = Route { name: "job.refused_rows", path: "/jobs/{job}/refused-rows", ..PreviewKeptFile::ROUTE };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let (job, skip) = (context.job(&self.job).await?, cursor::<u32>(self.cursor)?.unwrap_or_default());
+        let rows = answers::refused_rows(&context.pool, job, skip, self.limit.0 + 1).await?;
+        Ok(Page::of(rows, &self.limit, |_| skip.saturating_add(self.limit.0.into()).to_string()))
+    }
+}
+
+/// List the files that were fetched from partners as answers, newest first.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ListAnswers {
+    /// The destination's name or id. By default all of the tenant.
+    pub destination: Option<String>,
+    /// Only those that cannot be read or tied, and that nobody has dismissed.
+    #[serde(default)]
+    pub needs_person: bool,
+    #[serde(default)]
+    pub limit: Limit,
+    /// The `next` of the page before.
+    pub cursor: Option<String>,
+}
+
+impl Operation for ListAnswers {
+    type Answer = Page<Answer>;
+    const ROUTE: Route = reading("answer.list", "/answers");
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let destination = match &self.destination {
+            Some(typed) => Some(destinations::existing(&context.pool, context.tenant, typed).await?),
+            None => None,
+        };
+        let filter = read::Filter { destination, needs_person: self.needs_person, before: cursor(self.cursor)? };
+        let found = read::list(&context.pool, context.tenant, filter, self.limit.0 + 1).await?;
+        Ok(Page::of(found, &self.limit, |last| last.answer.to_string()))
+    }
+}
+
+/// Show an answer: its checksum, what has read it, who has signed it, and how each of its parts was tied.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShowAnswer {
+    /// The answer's id, or the beginning of that.
+    pub answer: String,
+}
+
+impl Operation for ShowAnswer {
+    type Answer = AnswerDetails;
+    const ROUTE: Route = reading("answer.show", "/answers/{answer}");
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        answers::show(&context.pool, context.tenant, &self.answer).await
+    }
+}
+
+/// Download an answer, byte for byte as it was fetched.
+///
+/// Each request is in the audit. The header `Repr-Digest` has the SHA-256. 409 says why there is no file.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DownloadAnswer {
+    /// The answer's id, or the beginning of that.
+    pub answer: String,
+}
+
+impl Operation for DownloadAnswer {
+    type Answer = ();
+    const ROUTE: Route =
+        Route { name: "answer.download", path: "/answers/{answer}/download", ..DownloadKeptFile::ROUTE };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let download =
+            Box::pin(answers::download(&context.pool, &context.uploads, context.tenant, &self.answer)).await?;
+        *context.download.lock().await = Some(download);
+        Ok(())
+    }
+}
+
+/// State that an answer, or a part of it, is about this job. This is final.
+///
+/// It then counts like one that the host has tied, so it can settle an unknown outcome.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TieAnswer {
+    /// The answer's id, or the beginning of that.
+    pub answer: String,
+    /// The job's delivery key, its id, or the beginning of that.
+    pub job: String,
+    /// The number of the part. Not needed if only one is not tied.
+    pub part: Option<u32>,
+    pub reason: Words,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct DecidedAnswer {
+    pub answer: Uuid,
+}
+
+impl Operation for TieAnswer {
+    type Answer = Done<DecidedAnswer>;
+    const ROUTE: Route = Route::post("answer.tie", "/answers/{answer}/ties", AccessRole::Reconciler);
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let job = context.job(&self.job).await?;
+        let request =
+            TieRequest { answer: &self.answer, part: self.part, job, by: &context.caller.name, reason: &self.reason.0 };
+        let (answer, sentence) = answers::tie(&context.pool, request).await?;
+        Ok(Done::new("Tied", sentence, DecidedAnswer { answer }))
+    }
+}
+
+/// Say that nobody needs to act on an answer that cannot be read or tied.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DismissAnswer {
+    /// The answer's id, or the beginning of that.
+    pub answer: String,
+    pub reason: Words,
+}
+
+impl Operation for DismissAnswer {
+    type Answer = Done<DecidedAnswer>;
+    const ROUTE: Route = Route::post("answer.dismiss", "/answers/{answer}/dismissals", AccessRole::Operator);
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let (answer, was_open) =
+            answers::dismiss(&context.pool, context.tenant, &self.answer, &context.caller.name, &self.reason.0).await?;
+        let (outcome, sentence) = if was_open {
+            ("Dismissed", "It no longer needs a person. What is not tied counts for no job.")
+        } else {
+            ("NothingToDismiss", "It does not need a person.")
+        };
+        Ok(Done::new(outcome, sentence, DecidedAnswer { answer }))
+    }
+}
+
+/// Have a host list a destination's answers now, and read again those that it could not read.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FetchAnswers {
+    /// The destination's name or id.
+    pub destination: String,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct RequestedFetch {
+    pub destination: Uuid,
+}
+
+impl Operation for FetchAnswers {
+    type Answer = Done<RequestedFetch>;
+    const ROUTE: Route = Route {
+        status: 202,
+        ..Route::post("answer.fetch", "/destinations/{destination}/answer-fetches", AccessRole::Operator)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
+        answers::fetch_now(&context.pool, context.tenant, destination).await?;
+        let sentence =
+            "A host that serves the destination lists its answers now, and reads again those that it could not read.";
+        Ok(Done::new("Due", sentence, RequestedFetch { destination }))
+    }
+}

@@ -1,0 +1,96 @@
+//! Joins the manifest's `[answers]` with one destination: its queries, its serial numbers and its key for decrypting.
+
+use waybill_remote::SecretRef;
+use waybill_rules::answers::{AnswerRules, TieBy};
+use waybill_rules::rows::RowRules;
+
+use super::check_digest::canonical_digest;
+use super::version::BundleFacts;
+use super::written::{Position, PrivateKey, WrittenDestination};
+use crate::document::DocumentError;
+use crate::manifest::component_file::answers::AnswerTerms;
+
+pub(super) fn decryption_key(
+    written: &WrittenDestination,
+    shared: &BundleFacts<'_>,
+    at: &Position<'_>,
+) -> Result<Option<PrivateKey>, DocumentError> {
+    let key = at.secret(
+        "decryption_key",
+        written.decryption_key_file.as_ref().map(|file| SecretRef::KeyFile(shared.directory.join(file))),
+        written.decryption_key_env.clone().map(SecretRef::KeyEnv),
+    )?;
+    let passphrase = at.password(
+        "decryption_passphrase",
+        written.decryption_passphrase_file.as_deref(),
+        written.decryption_passphrase_env.as_deref(),
+        shared.directory,
+    )?;
+    if key.is_none() && passphrase.is_some() {
+        let what = "there is a passphrase for decrypting, but no decryption_key_file or decryption_key_env";
+        return Err(at.fault(&[], what));
+    }
+    if key.is_some() && shared.manifest.answers().is_none() {
+        let name = if written.decryption_key_file.is_some() { "decryption_key_file" } else { "decryption_key_env" };
+        let what = format!(
+            "`{name}` is for the partner's answers, but partner.toml has no [answers]; add that table, or remove the key"
+        );
+        return Err(at.fault(&[name], what));
+    }
+    Ok(key.map(|key| PrivateKey { key, passphrase }))
+}
+
+pub(super) fn rules(
+    written: &WrittenDestination,
+    shared: &BundleFacts<'_>,
+    rows: &RowRules,
+    has_serial: bool,
+    at: &Position<'_>,
+) -> Result<Option<AnswerRules>, DocumentError> {
+    let Some(terms) = shared.manifest.answers() else { return Ok(None) };
+    let query = keyed_query(terms, rows).map_err(|what| at.fault(&["queries"], what))?;
+    let is_asked = |way| terms.name.quotes() == Some(way) || terms.tie_by.iter().flatten().any(|one| *one == way);
+    if is_asked(TieBy::Serial) && !has_serial {
+        let what = "[answers] in partner.toml ties answers by the serial number, and this destination has none; add `serial = { first = 1 }` under [destination.rules]";
+        return Err(at.fault(&["rules"], what));
+    }
+    if is_asked(TieBy::Rows) && query.is_none() {
+        let what = "[answers] in partner.toml ties answers by their rows, and no query has a `row_key`; add one with the columns that the partner quotes";
+        return Err(at.fault(&["queries"], what));
+    }
+    // A built-in reader counts by its name, so that hosts of different versions agree.
+    let reader = shared.reader.filter(|_| terms.reader.builtin().is_none());
+    let key = (&written.decryption_key_file, &written.decryption_key_env);
+    let passphrase = (&written.decryption_passphrase_file, &written.decryption_passphrase_env);
+    let digest = canonical_digest(&(terms, &terms.public_keys, reader, key, passphrase))
+        .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
+    Ok(Some(AnswerRules {
+        name: terms.name.clone(),
+        period_seconds: terms.period_seconds,
+        every_seconds: terms.every_seconds,
+        keep_seconds: terms.keep_seconds,
+        most_bytes: terms.most_bytes(),
+        tie_by: terms.ways_to_tie().to_vec(),
+        query,
+        accepts_unnamed_rows: terms.accepts_unnamed_rows,
+        reader: terms.reader.builtin().map_or(terms.reader.file.as_str(), |builtin| builtin.name).to_owned(),
+        digest,
+    }))
+}
+
+/// The query whose `row_key` the partner quotes.
+fn keyed_query(terms: &AnswerTerms, rows: &RowRules) -> Result<Option<String>, String> {
+    let keyed: Vec<&str> = rows.queries.keys().map(String::as_str).collect();
+    match (&terms.query, &keyed[..]) {
+        (Some(query), _) if rows.queries.contains_key(query) => Ok(Some(query.clone())),
+        (Some(query), _) => Err(format!(
+            "[answers] in partner.toml names the query {query:?}, and this destination has no such query with a `row_key`; add it, or correct `query` there"
+        )),
+        (None, []) => Ok(None),
+        (None, [only]) => Ok(Some((*only).to_owned())),
+        (None, several) => Err(format!(
+            "several queries have a `row_key` ({}), so it is not clear whose rows the partner's answers are about; name one with `query` under [answers] in partner.toml",
+            several.join(", ")
+        )),
+    }
+}

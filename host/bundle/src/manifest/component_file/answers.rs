@@ -1,0 +1,175 @@
+//! The `[answers]` table of the manifest: which files are the partner's answers, and how they are opened and read.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use waybill_rules::answers::{AnswerPattern, AnswerResult, TieBy};
+use waybill_rules::job::facts::Sha256;
+use waybill_rules::keeping::KeepingRules;
+
+use super::{ComponentFile, WrittenComponent};
+use crate::document::{Document, DocumentError};
+use crate::world::World;
+
+/// In a list of the partner's words, this stands for every word that has no other meaning.
+pub const EVERY_OTHER_WORD: &str = "*";
+
+const DAY_SECONDS: u64 = 86_400;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct AnswerTerms {
+    pub reader: ComponentFile,
+    pub name: AnswerPattern,
+    pub period_seconds: u64,
+    pub every_seconds: u64,
+    pub keep_seconds: u64,
+    pub most_mib: u64,
+    pub read_seconds: u64,
+    /// `None` allows every way.
+    pub tie_by: Option<Vec<TieBy>>,
+    pub query: Option<String>,
+    pub accepts_unnamed_rows: bool,
+    /// The partner's words in upper case. They add to the reader's, and take precedence.
+    pub meanings: BTreeMap<String, AnswerResult>,
+    pub unpack: Option<Packing>,
+    /// The name of the file with the partner's public keys.
+    pub signed_by: Option<String>,
+    /// The content of that file, once the manifest has been read with its files.
+    #[serde(skip)]
+    pub public_keys: Option<String>,
+    /// The reader's settings.
+    pub options: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Packing {
+    Gzip,
+    Zip,
+}
+
+impl AnswerTerms {
+    pub const fn most_bytes(&self) -> u64 {
+        self.most_mib << 20
+    }
+
+    pub fn ways_to_tie(&self) -> &[TieBy] {
+        self.tie_by.as_deref().unwrap_or(&TieBy::ALL)
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct WrittenAnswers {
+    builtin: Option<String>,
+    file: Option<String>,
+    sha256: Option<Sha256>,
+    name: String,
+    period_seconds: u64,
+    every_seconds: Option<u64>,
+    keep: Option<String>,
+    most_mib: Option<u64>,
+    read_seconds: Option<u64>,
+    tie_by: Option<Vec<TieBy>>,
+    query: Option<String>,
+    unnamed_rows: Option<String>,
+    #[serde(default)]
+    received: Vec<String>,
+    #[serde(default)]
+    accepted: Vec<String>,
+    #[serde(default)]
+    partly_accepted: Vec<String>,
+    #[serde(default)]
+    refused: Vec<String>,
+    unpack: Option<Packing>,
+    signed_by: Option<String>,
+    #[serde(default)]
+    options: BTreeMap<String, String>,
+}
+
+/// A key of the table, and what is wrong with it.
+type KeyFault = (&'static str, String);
+
+impl WrittenAnswers {
+    pub fn check(mut self, document: &Document<'_>) -> Result<AnswerTerms, DocumentError> {
+        let component = WrittenComponent { builtin: self.builtin.take(), file: self.file.take(), sha256: self.sha256 };
+        let reader = component.check(World::Answers, &["answers"], document)?;
+        self.terms(reader).map_err(|(key, what)| document.fault(&["answers", key], what))
+    }
+
+    fn terms(self, reader: ComponentFile) -> Result<AnswerTerms, KeyFault> {
+        let name = AnswerPattern::parse(&self.name)
+            .map_err(|error| ("name", format!("the answers' name {:?} cannot be used: {error}", self.name)))?;
+        match (&self.tie_by, name.quotes()) {
+            (Some(ways), _) if ways.is_empty() => {
+                let what = "with an empty `tie_by`, no answer could be tied to a delivery; name what the partner quotes, or leave it out";
+                return Err(("tie_by", what.to_owned()));
+            }
+            (Some(ways), Some(quoted)) if !ways.contains(&quoted) => {
+                let word = quoted.code();
+                return Err((
+                    "tie_by",
+                    format!("the answers' name quotes the delivery's {word}; add {word:?} to `tie_by`"),
+                ));
+            }
+            _ => {}
+        }
+        if self.unnamed_rows.as_ref().is_some_and(|word| word != "accepted") {
+            let what = "`unnamed_rows` can only be \"accepted\", for a partner that lists nothing but its refusals; otherwise leave it out";
+            return Err(("unnamed_rows", what.to_owned()));
+        }
+        let keep_seconds = KeepingRules::seconds_of(self.keep.as_deref().unwrap_or("90d"))
+            .map_err(|_| ("keep", "`keep` must be a duration of up to ten years, such as \"90d\"".to_owned()))?;
+        Ok(AnswerTerms {
+            reader,
+            name,
+            period_seconds: within("period_seconds", self.period_seconds, 366 * DAY_SECONDS)?,
+            every_seconds: within("every_seconds", self.every_seconds.unwrap_or(60), DAY_SECONDS)?,
+            keep_seconds,
+            most_mib: within("most_mib", self.most_mib.unwrap_or(256), 4096)?,
+            read_seconds: within("read_seconds", self.read_seconds.unwrap_or(600), 3600)?,
+            meanings: self.meanings()?,
+            tie_by: self.tie_by,
+            query: self.query,
+            accepts_unnamed_rows: self.unnamed_rows.is_some(),
+            unpack: self.unpack,
+            signed_by: self.signed_by,
+            public_keys: None,
+            options: self.options,
+        })
+    }
+
+    fn meanings(&self) -> Result<BTreeMap<String, AnswerResult>, KeyFault> {
+        let mut meanings = BTreeMap::new();
+        for (result, words) in [
+            (AnswerResult::Received, &self.received),
+            (AnswerResult::Accepted, &self.accepted),
+            (AnswerResult::PartlyAccepted, &self.partly_accepted),
+            (AnswerResult::Refused, &self.refused),
+        ] {
+            let key = result.code();
+            for word in words.iter().map(|word| word.trim()) {
+                if word.is_empty() {
+                    return Err((key, format!("`{key}` has an empty word; remove it")));
+                }
+                if word == EVERY_OTHER_WORD && result == AnswerResult::Accepted {
+                    let what = "with \"*\" under `accepted`, a word that nobody knows would count as an acceptance; list the words one by one";
+                    return Err((key, what.to_owned()));
+                }
+                if let Some(other) = meanings.insert(word.to_uppercase(), result).filter(|other| *other != result) {
+                    let other = other.code();
+                    return Err((key, format!("the word {word:?} is under both `{other}` and `{key}`; keep one")));
+                }
+            }
+        }
+        Ok(meanings)
+    }
+}
+
+fn within(key: &'static str, value: u64, most: u64) -> Result<u64, KeyFault> {
+    if (1..=most).contains(&value) {
+        Ok(value)
+    } else {
+        Err((key, format!("{key} is {value}; it must be from 1 to {most}")))
+    }
+}

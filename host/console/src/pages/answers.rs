@@ -1,0 +1,190 @@
+//! The partners' answers: their list, the page of one, and their cards on the pages of a job and a destination.
+//!
+//! Pages that refresh themselves have no content of an answer. The rows have a page of their own, which is in the audit.
+
+use maud::{Markup, html};
+use serde_json::json;
+use waybill_api::requests::answers::{
+    DismissAnswer, DownloadAnswer, FetchAnswers, ListAnswers, ListAnswersOfJob, ListRefusedRows, ShowAnswer, TieAnswer,
+};
+use waybill_api::requests::fields::Limit;
+use waybill_operations::answers::{AnswerDetails, part_in_words, result_of_part, state_in_words, verdict_in_words};
+use waybill_operations::destination_profile::DestinationProfile;
+use waybill_operations::jobs::JobSummary;
+use waybill_operations::words::counted;
+use waybill_store::answers::read::{Answer, AnswerPart, AnswerState, RowVerdict};
+
+use crate::layout::Page;
+use crate::visit::{Result, Visit};
+use crate::widgets::card;
+use crate::widgets::form::Form;
+use crate::widgets::table::{Cell, Table, pager, pages};
+use crate::widgets::text::{prose, time};
+
+/// A destination's page has this many of its answers.
+const LATEST: u16 = 5;
+
+fn link(visit: &Visit<'_>, answer: impl std::fmt::Display) -> String {
+    visit.link(&format!("/answers/{answer}"), &[])
+}
+
+pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
+    let (destination, needs_person) = (visit.parameter("destination"), visit.parameter("needs_person").is_some());
+    let read = |limit, cursor| visit.ask(ListAnswers { destination: destination.clone(), needs_person, limit, cursor });
+    let page = pages(visit, read).await?;
+    let table = table(visit, &page.items);
+    let tab = |only| {
+        visit.link("/answers", &[("destination", destination.as_deref().unwrap_or_default()), ("needs_person", only)])
+    };
+    let body = html! {
+        h1 { "Answers" }
+        nav.tabs aria-label="Which answers" {
+            a href=(tab("")) aria-current=[(!needs_person).then_some("page")] { "All" }
+            a href=(tab("true")) aria-current=[needs_person.then_some("page")] { "Need a person" }
+        }
+        section #answers.card data-live { (table.markup(if needs_person { "No answer needs a person." } else { "No answer was fetched." })) }
+        (pager(visit, page.next.as_deref()))
+    };
+    Ok(Page::new("Answers", body).with(table).live(5))
+}
+
+fn table(visit: &Visit<'_>, answers: &[Answer]) -> Table {
+    let row = |one: &Answer| {
+        let state = state_in_words(one);
+        [
+            Cell::recent(visit, one.fetched_at),
+            Cell::link(&one.name, &link(visit, one.answer)),
+            Cell::name(&one.destination_name),
+            Cell::new(&state, html! { @if one.needs_person { span.badge.warn { "Needs a person" } " " } (state) }),
+        ]
+    };
+    Table::new(["Fetched", "File", "Partner", "State"], answers.iter().map(row))
+}
+
+pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
+    let AnswerDetails { answer, sentence, parts } = visit.ask(ShowAnswer { answer: typed.to_owned() }).await?;
+    let row = |part: &AnswerPart| {
+        let tie = Form::new::<TieAnswer>("Tie to a job", json!({ "answer": answer.answer, "part": part.part }))
+            .means("It then counts for that job, and can settle an unknown outcome. This is final.")
+            .required("job", "Job", "Its delivery key or id.")
+            .reason();
+        let job = part.job.zip(part.delivery_key.as_ref());
+        [
+            Cell::number(Some(part.part.into())),
+            Cell::name(part.quoted.as_deref().unwrap_or_default()),
+            Cell::text(&result_of_part(part)),
+            job.map_or_else(|| Cell::new("", tie.button(visit)), |(job, key)| Cell::link(key, &visit.job_link(job))),
+            Cell::new("", prose(visit, &part_in_words(part))),
+        ]
+    };
+    let dismiss = Form::new::<DismissAnswer>("Dismiss", json!({ "answer": answer.answer }))
+        .means("It then no longer needs a person. What is not tied counts for no job.")
+        .reason();
+    let checksums = [
+        ("SHA-256", &answer.sha256),
+        ("Reader", &answer.reader),
+        ("Its SHA-256", &answer.reader_digest),
+        ("Signed by", &answer.signed_by),
+    ];
+    let body = html! {
+        div #answer.stack data-live {
+            div.heading {
+                h1 { (answer.name) }
+                span.faint { "from " a href=(visit.destination_link(answer.destination)) { (answer.destination_name) } }
+            }
+            section.card.verdict.(if answer.needs_person { "warn" } else { "idle" }) aria-label="How it stands" {
+                p.headline { (prose(visit, &sentence)) }
+                div.buttons {
+                    @if answer.state == AnswerState::Unreadable { (fetch("Read it again", answer.destination).button(visit)) }
+                    @if answer.needs_person { (dismiss.button(visit)) }
+                    @if answer.is_kept && visit.may::<DownloadAnswer>() {
+                        a.button href=(visit.link(&format!("/v1/answers/{}/download", answer.answer), &[])) { "Download" }
+                    }
+                }
+            }
+            @if !parts.is_empty() { (card("Parts", &Table::new(["Part", "Quotes", "Says", "Job", "How"], parts.iter().map(row)).markup(""))) }
+            (card("Details", &html! { dl {
+                dt { "Fetched" } dd { (time(visit, answer.fetched_at)) }
+                @if let Some(bytes) = answer.bytes { dt { "Size" } dd { (counted(bytes, "byte")) @if answer.was_encrypted { ", encrypted" } } }
+                @for (label, value) in checksums { @if let Some(value) = value { dt { (label) } dd { code.checksum { (value) } } } }
+                dt { "Content" } dd { @if answer.is_kept { "kept" } @else { "not kept" } }
+                dt { "Answer id" } dd { code { (answer.answer) } }
+            } }))
+        }
+    };
+    Ok(Page::new(&answer.name, body).live(5))
+}
+
+fn fetch(title: &str, destination: uuid::Uuid) -> Form {
+    Form::new::<FetchAnswers>(title, json!({ "destination": destination }))
+        .means("A host lists the partner's answers now, and reads again those that it could not read.")
+}
+
+/// The card on the page of a destination whose answers a reader reads.
+pub(super) async fn of_destination(visit: &Visit<'_>, profile: &DestinationProfile) -> Result<Markup> {
+    let Some(folder) = &profile.answers else { return Ok(html! {}) };
+    let id = profile.summary.destination;
+    let request = ListAnswers { destination: Some(id.to_string()), limit: Limit(LATEST), ..ListAnswers::default() };
+    let latest = visit.ask(request).await?.items;
+    let body = html! {
+        dl.facts { @for (label, words) in folder.in_words() { dt { (label) } dd { (prose(visit, &words)) } } }
+        (table(visit, &latest).markup("No answer was fetched."))
+        div.buttons {
+            (fetch("Fetch now", id).button(visit))
+            @if !latest.is_empty() { a href=(visit.link("/answers", &[("destination", &id.to_string())])) { "All its answers" } }
+        }
+    };
+    Ok(card("Answers", &body))
+}
+
+/// The card on the page of a job that has answers.
+pub(super) async fn of_job(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup> {
+    let Some(standing) = job.standing.as_ref().filter(|standing| standing.result.is_some()) else {
+        return Ok(html! {});
+    };
+    let answered = visit.ask(ListAnswersOfJob { job: job.job.to_string() }).await?;
+    let row = |one: &AnswerPart| {
+        [
+            Cell::time(visit, one.fetched_at),
+            Cell::link(&one.answer_name, &link(visit, one.answer)),
+            Cell::text(&result_of_part(one)),
+            Cell::text(&part_in_words(one)),
+        ]
+    };
+    Ok(html! {
+        section #answers.card {
+            h2 { "Answers: " (standing.summary) }
+            (Table::new(["Fetched", "File", "Says", "How"], answered.answers.iter().map(row)).markup(""))
+            @if standing.has_rows_to_list {
+                div.buttons {
+                    @if visit.may::<ListRefusedRows>() {
+                        a.button href=(visit.link(&format!("/jobs/{}/refused-rows", job.job), &[])) { "Show what was not accepted, and why" }
+                    } @else { small { "Seeing which rows were not accepted, and why, needs the role downloader." } }
+                }
+            }
+        }
+    })
+}
+
+pub(super) async fn refused_rows(visit: &Visit<'_>, typed: &str) -> Result<Page> {
+    let answered = visit.ask(ListAnswersOfJob { job: typed.to_owned() }).await?;
+    let job = answered.job.id;
+    let page = pages(visit, |limit, cursor| visit.ask(ListRefusedRows { job: job.to_string(), limit, cursor })).await?;
+    let row = |one: &RowVerdict| {
+        let (subject, says) = verdict_in_words(one);
+        [
+            Cell::name(&subject),
+            Cell::text(&says),
+            Cell::text(one.reason.as_deref().unwrap_or_default()),
+            Cell::link(&one.answer_name, &link(visit, one.answer)),
+        ]
+    };
+    let table = Table::new(["Row", "Result", "Reason", "Answer"], page.items.iter().map(row));
+    let body = html! {
+        div.heading { h1 { "Rows that were not accepted" } a.button href=(visit.job_link(job)) { "Open the job" } }
+        p { (prose(visit, &answered.sentence)) }
+        section.card { (table.markup("The answers name no such row.")) }
+        (pager(visit, page.next.as_deref()))
+    };
+    Ok(Page::new("Rows that were not accepted", body).with(table))
+}

@@ -1,0 +1,77 @@
+//! A person ties or dismisses an answer, or asks for a round at the partner's folder.
+
+use uuid::Uuid;
+use waybill_store::Pool;
+use waybill_store::answers::decisions::{self, Tie, TieOutcome};
+
+use super::read::find;
+use crate::action::{Action, JobRef};
+use crate::error::OperationError;
+use crate::jobs;
+use crate::message::Message;
+use crate::standing::{Standings, sentences};
+
+#[derive(Debug)]
+pub struct TieRequest<'a> {
+    /// The answer's id, or the beginning of that.
+    pub answer: &'a str,
+    pub part: Option<u32>,
+    pub job: JobRef,
+    pub by: &'a str,
+    pub reason: &'a str,
+}
+
+/// Returns the answer's id, and what the tie means in sentences.
+pub async fn tie(pool: &Pool, request: TieRequest<'_>) -> Result<(Uuid, String), OperationError> {
+    let TieRequest { answer, part, job, by, reason } = request;
+    let answer = find(pool, job.tenant, answer).await?.answer;
+    let key = jobs::find(pool, job).await?.delivery_key;
+    let part = part.map(|number| i32::try_from(number).unwrap_or(i32::MAX));
+    let tie = Tie { tenant: job.tenant, answer, part, job: job.id, person: by, reason };
+    let outcome =
+        decisions::tie(pool, &tie).await.map_err(|error| OperationError::of_write(error, Action::Explain(job)))?;
+    let (code, why) = match outcome {
+        TieOutcome::Tied => {
+            // The tie is written, so a failure to read must not look like a refusal.
+            let standing = Standings::read(pool, &[job.id]).await.ok().and_then(|standings| standings.of(job.id));
+            let stands = standing.map_or("The job's explanation says how it stands.".to_owned(), |one| sentences(&one));
+            return Ok((answer, format!("It now counts for the delivery {key}. {stands}")));
+        }
+        TieOutcome::NoSuchAnswer | TieOutcome::NoSuchJob => {
+            return Err(OperationError::not_found("NotFound", Message::new("The answer or the job no longer exists.")));
+        }
+        TieOutcome::NotRead => ("NotRead", "Only an answer that was read can be tied."),
+        TieOutcome::NothingToTie => {
+            ("NothingToTie", "It has no such part that is not tied yet, and a tie is never undone.")
+        }
+        TieOutcome::SeveralParts => {
+            ("SeveralParts", "Several of its parts are not tied. Name one with `--part` (in the API, `part`).")
+        }
+        TieOutcome::OtherDestination => ("OtherDestination", "The job goes to another destination."),
+        TieOutcome::NotSentBefore => {
+            ("NotSentBefore", "That job's file cannot have been at the partner when the answer was seen.")
+        }
+    };
+    let text = format!("{why} Nothing was tied. See `waybill answer show {answer}`.");
+    Err(OperationError::conflict(code, Message::new(text)))
+}
+
+/// Returns the answer's id, and whether it had needed a person.
+pub async fn dismiss(
+    pool: &Pool,
+    tenant: Uuid,
+    typed: &str,
+    by: &str,
+    reason: &str,
+) -> Result<(Uuid, bool), OperationError> {
+    let answer = find(pool, tenant, typed).await?.answer;
+    Ok((answer, decisions::dismiss(pool, tenant, answer, by, reason).await?))
+}
+
+pub async fn fetch_now(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<(), OperationError> {
+    if decisions::request_round(pool, tenant, destination).await? {
+        return Ok(());
+    }
+    let text = "No reader reads this partner's answers. Add [answers] to its partner.toml, and let a host load it.";
+    Err(OperationError::conflict("NoReader", Message::new(text)))
+}

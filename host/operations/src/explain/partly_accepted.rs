@@ -1,0 +1,80 @@
+//! What can be done about a file of which the partner has accepted only some rows.
+//!
+//! Whatever sends the file or its data again would repeat the accepted rows, so no such step is offered or allowed.
+
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::Status;
+
+use super::family::Family;
+use super::partner_side::{AnswerKind, PartnerSide};
+use super::step::Step;
+use crate::action::{Action, Outcome};
+use crate::error::OperationError;
+use crate::message::Message;
+
+const WITHOUT_KEYS: &str = "Correct the refused rows, and send only those in a new job. If the query has a row_key, \
+                            release them by their keys first. Then dismiss this job. `waybill job answers` lists what the partner has said of them.";
+
+/// The steps of a Completed job.
+pub(super) fn steps(job: &Job, partner: &PartnerSide) -> Vec<Step> {
+    vec![remedy(job, partner).unwrap_or_else(|| {
+        Step::elsewhere("Nothing. A released row leaves with the next file whose query returns it.")
+    })]
+}
+
+/// The one thing to do. `None` once all refused rows are released.
+pub(super) fn remedy(job: &Job, partner: &PartnerSide) -> Option<Step> {
+    match &partner.standing {
+        Some(standing) if standing.has_rows_to_release => Some(Step::new(
+            Action::ReleaseRefusedRows { job: job.into(), destination: job.destination },
+            "Correct the data of the refused rows, then release them. Exactly those leave again, with the next file whose \
+             query returns them. `waybill job answers` lists them with the partner's reasons.",
+        )),
+        Some(standing) if standing.is_disputed => Some(Step::elsewhere(
+            "Ask the partner what they have processed, because their answers disagree. Send nothing again until you know. \
+             Then send only what they lack, and dismiss this job.",
+        )),
+        Some(standing) if standing.released_rows > 0 && !standing.needs_person => None,
+        Some(_) | None => Some(Step::elsewhere(WITHOUT_KEYS)),
+    }
+}
+
+/// Removes the steps that would bring the accepted rows to the partner again.
+pub(super) fn remove_repetitions(steps: &mut Vec<Step>) {
+    steps.retain(|step| {
+        !matches!(
+            step.action,
+            Some(
+                Action::Replace { .. }
+                    | Action::Resend(_)
+                    | Action::Create { .. }
+                    | Action::Correct { to: Outcome::NotDelivered, .. }
+                    | Action::Reconcile { outcome: Outcome::NotDelivered, .. }
+            )
+        )
+    });
+}
+
+/// The job of the key whose file the partner has accepted in part.
+pub(crate) fn job_in(family: &Family) -> Option<&Job> {
+    family.jobs().iter().find(|job| family.answer(job).is_some_and(|answer| answer.kind == AnswerKind::PartlyAccepted))
+}
+
+/// The refusal of a replacement, or of a decision that the file was not delivered.
+pub(crate) fn refusal(job: &Job, family: &Family) -> OperationError {
+    let standing = family.standing(job);
+    let counts = standing.as_ref().map(|standing| format!(" ({})", standing.summary)).unwrap_or_default();
+    let message = Message::new(format!(
+        "The partner has this file, and has accepted a part of it{counts}. Sending it again would repeat those rows, so \
+         nothing was changed. "
+    ));
+    let partner = PartnerSide { standing, ..PartnerSide::default() };
+    let message = match remedy(job, &partner).filter(|_| job.status == Status::Completed) {
+        Some(Step { action: Some(action), .. }) => {
+            message.text("Correct the data of the refused rows, then release them: ").action(action)
+        }
+        Some(step) => message.text(step.instruction),
+        None => message.text("See what has become of the others: ").action(Action::Explain(job.into())),
+    };
+    OperationError::conflict("PartlyAccepted", message)
+}

@@ -1,0 +1,68 @@
+//! Releases exactly the rows that the partner has refused.
+
+use uuid::Uuid;
+use waybill_rules::answers::AnswerResult;
+use waybill_store::Pool;
+use waybill_store::answers::decisions::{self, RefusedRows, ReleaseOutcome};
+
+use crate::action::{Action, JobRef};
+use crate::error::OperationError;
+use crate::message::Message;
+use crate::standing::Standings;
+use crate::words::counted;
+
+/// Returns how many rows of the job's file or set are released, which is at least one, and what was left out.
+pub(super) async fn release(
+    pool: &Pool,
+    job: JobRef,
+    decision: Option<(&str, &str)>,
+) -> Result<(u64, Vec<String>), OperationError> {
+    let (mut released, mut left_out) = (0, Vec::new());
+    for file in Standings::read(pool, &[job.id]).await?.files(job.id) {
+        let done = decisions::release_refused_rows(pool, job.tenant, file, decision).await?;
+        released += done.released;
+        left_out.extend(not_released(&done));
+    }
+    if released > 0 {
+        return Ok((released, left_out));
+    }
+    let why =
+        if left_out.is_empty() { "No answer names a refused row of this job.".to_owned() } else { left_out.join(" ") };
+    let message = Message::new(format!("Nothing was released. {why}")).see(Action::Explain(job));
+    Err(OperationError::conflict("NothingToRelease", message))
+}
+
+fn not_released(done: &RefusedRows) -> Vec<String> {
+    let of_file = match done.outcome {
+        ReleaseOutcome::WhollyRefused => Some("The partner refused a whole file, and not single rows of it."),
+        ReleaseOutcome::Disputed => {
+            Some("The partner has both refused and accepted a file. Ask them what they have processed.")
+        }
+        ReleaseOutcome::NotCompleted => Some("A file with refused rows is not recorded as delivered."),
+        ReleaseOutcome::Released | ReleaseOutcome::NothingToRelease => None,
+    };
+    let of_rows = [
+        (done.released_before, "had been released before"),
+        (done.disputed, "stayed withheld, because the partner has also accepted the same key; ask them"),
+        (done.not_on_record, "could not be found in the file by the key that the partner quotes"),
+    ];
+    let of_rows = of_rows.into_iter().filter(|(rows, _)| *rows > 0);
+    let of_rows = of_rows.map(|(rows, what)| format!("{} {what}.", counted(rows, "refused row")));
+    of_file.map(str::to_owned).into_iter().chain(of_rows).collect()
+}
+
+/// Refuses to release all rows of a file of which the partner has accepted a part.
+pub(super) async fn require_nothing_accepted(
+    pool: &Pool,
+    job: JobRef,
+    destination: Uuid,
+) -> Result<(), OperationError> {
+    let standings = Standings::read(pool, &[job.id]).await?;
+    if standings.of_file(job.id).is_none_or(|standing| standing.result != Some(AnswerResult::PartlyAccepted)) {
+        return Ok(());
+    }
+    let text = "Nothing was released. The partner has accepted a part of this file, and would get those rows twice. Name rows by \
+                their keys, or release only the refused ones: ";
+    let message = Message::new(text).action(Action::ReleaseRefusedRows { job, destination });
+    Err(OperationError::conflict("PartlyAccepted", message))
+}

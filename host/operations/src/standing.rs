@@ -1,0 +1,154 @@
+//! How a delivery stands with its partner, in words. A file that was only received, or taken in part, is never called accepted.
+
+use std::collections::HashMap;
+
+use uuid::Uuid;
+use waybill_rules::answers::AnswerResult;
+use waybill_store::answers::summaries::{self, FileStanding, Standing};
+use waybill_store::{Pool, StoreError};
+
+use crate::words::{at, counted, grouped};
+
+/// What the answers say of some jobs, and of all files of their sets.
+#[derive(Debug, Default)]
+pub(crate) struct Standings(HashMap<Uuid, Vec<FileStanding>>);
+
+impl Standings {
+    pub async fn read(pool: &Pool, jobs: &[Uuid]) -> Result<Self, StoreError> {
+        let mut by_job = HashMap::<_, Vec<_>>::new();
+        if !jobs.is_empty() {
+            for file in summaries::read(pool, jobs).await? {
+                by_job.entry(file.asked).or_default().push(file);
+            }
+        }
+        Ok(Self(by_job))
+    }
+
+    /// The standing of the job's own file.
+    pub fn of_file(&self, job: Uuid) -> Option<&Standing> {
+        self.0.get(&job)?.iter().find(|file| file.job == job).map(|file| &file.standing)
+    }
+
+    /// The standing of the job's file, or the sum over its set if it is the set's own job.
+    pub fn of(&self, job: Uuid) -> Option<Standing> {
+        let files = self.0.get(&job)?;
+        let sum =
+            Standing { result: result_of_all(files), ..files.iter().map(|file| file.standing.clone()).reduce(add)? };
+        Some(Standing { summary: summary(&sum), ..sum })
+    }
+
+    /// The jobs of those files.
+    pub fn files(&self, job: Uuid) -> Vec<Uuid> {
+        self.0.get(&job).into_iter().flatten().map(|file| file.job).collect()
+    }
+}
+
+/// A set is accepted only if each of its files is, and partly accepted only if something of it is.
+fn result_of_all(files: &[FileStanding]) -> Option<AnswerResult> {
+    use AnswerResult::{Accepted, PartlyAccepted, Received, Refused};
+    let has = |result| files.iter().any(|file| file.standing.result == result);
+    if has(Some(PartlyAccepted)) || (has(Some(Refused)) && has(Some(Accepted))) {
+        Some(PartlyAccepted)
+    } else if has(Some(Refused)) {
+        Some(Refused)
+    } else if has(Some(Received)) || (has(None) && has(Some(Accepted))) {
+        Some(Received)
+    } else {
+        has(Some(Accepted)).then_some(Accepted)
+    }
+}
+
+/// Adds up everything but the result and the summary.
+fn add(one: Standing, other: Standing) -> Standing {
+    // A file without rows, such as the list of a set, counts for nothing.
+    let both = |first: Option<u64>, second: Option<u64>| first.into_iter().chain(second).reduce(u64::saturating_add);
+    let is_unclear = |file: &Standing| file.result.is_some() && file.rows.is_some() && file.accepted_rows.is_none();
+    let accepted_rows =
+        both(one.accepted_rows, other.accepted_rows).filter(|_| !is_unclear(&one) && !is_unclear(&other));
+    let (answered_at, answer) = (one.answered_at, one.answer).max((other.answered_at, other.answer));
+    Standing {
+        summary: String::new(),
+        result: one.result.or(other.result),
+        rows: both(one.rows, other.rows),
+        accepted_rows,
+        refused_rows: one.refused_rows + other.refused_rows,
+        refused_groups: one.refused_groups + other.refused_groups,
+        released_rows: one.released_rows + other.released_rows,
+        has_rows_to_release: one.has_rows_to_release || other.has_rows_to_release,
+        has_rows_to_list: one.has_rows_to_list || other.has_rows_to_list,
+        is_disputed: one.is_disputed || other.is_disputed,
+        needs_person: one.needs_person || other.needs_person,
+        answer,
+        answered_at,
+        awaited_until: one.awaited_until.max(other.awaited_until),
+        period_seconds: one.period_seconds.max(other.period_seconds),
+        is_overdue: one.is_overdue || other.is_overdue,
+    }
+}
+
+fn summary(standing: &Standing) -> String {
+    let accepted = standing.accepted_rows.filter(|accepted| *accepted > 0).zip(standing.rows);
+    let counts = accepted.map(|(accepted, rows)| format!("{} of {} accepted", grouped(accepted), grouped(rows)));
+    match (standing.result, counts) {
+        (None, _) if standing.is_overdue => "no answer in time".to_owned(),
+        (None, _) => "answer awaited".to_owned(),
+        (Some(AnswerResult::Refused), _) => "refused".to_owned(),
+        (Some(AnswerResult::Received), Some(counts)) => format!("{counts} so far"),
+        (Some(AnswerResult::Accepted | AnswerResult::PartlyAccepted), Some(counts)) => counts,
+        (Some(result), None) => result_in_words(result).to_owned(),
+    }
+}
+
+pub const fn result_in_words(result: AnswerResult) -> &'static str {
+    match result {
+        AnswerResult::Received => "received",
+        AnswerResult::Accepted => "accepted",
+        AnswerResult::PartlyAccepted => "partly accepted",
+        AnswerResult::Refused => "refused",
+    }
+}
+
+/// The standing in whole sentences. They quote nothing from the partner's file.
+pub fn sentences(standing: &Standing) -> String {
+    let first = match (standing.result, standing.awaited_until) {
+        (Some(_), _) => format!("The partner's answer: {}.", standing.summary),
+        (None, Some(until)) if standing.is_overdue => format!("The partner did not answer by {}.", at(until.0)),
+        (None, Some(until)) => format!("The partner has until {} to answer.", at(until.0)),
+        (None, None) => "The partner has not answered.".to_owned(),
+    };
+    remarks(standing).iter().fold(first, |text, remark| text + " " + remark)
+}
+
+/// What must be read with the summary of a file that was answered.
+pub(crate) fn remarks(standing: &Standing) -> Vec<String> {
+    let mut remarks = Vec::new();
+    match (standing.result, standing.refused_rows, standing.released_rows) {
+        (None, ..) => return remarks,
+        (Some(AnswerResult::PartlyAccepted), 0, _) if standing.refused_groups == 0 && !standing.is_disputed => {
+            remarks.push("The partner did not accept all of it, and has not named the other rows.".to_owned());
+        }
+        (Some(AnswerResult::Refused), ..) | (_, 0, _) => {}
+        (_, refused, 0) => remarks.push(format!("The partner refused {}.", counted(refused, "row"))),
+        (_, refused, released) => remarks.push(format!(
+            "The partner refused {}, of which a person has released {} to leave again.",
+            counted(refused, "row"),
+            grouped(released)
+        )),
+    }
+    if standing.refused_groups > 0 && standing.result != Some(AnswerResult::Refused) {
+        let groups = counted(standing.refused_groups, "group");
+        remarks.push(format!("The partner refused {groups} of rows, without naming those rows."));
+    }
+    if standing.is_disputed {
+        remarks
+            .push("Their answers disagree: they have both refused and accepted the file, or a row in it.".to_owned());
+    }
+    remarks.extend(standing.awaited_until.map(|until| {
+        if standing.is_overdue {
+            format!("They had not decided on all of it by {}.", at(until.0))
+        } else {
+            format!("They have until {} to decide on all of it.", at(until.0))
+        }
+    }));
+    remarks
+}

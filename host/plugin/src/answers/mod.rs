@@ -1,0 +1,134 @@
+//! Opens one of the partner's answers, and has the bundle's reader read it.
+//!
+//! The reader only points to words. The host cuts them out of its own copy, and looks up what they mean. No error from
+//! here quotes the answer, apart from a short word for a result.
+
+mod opening;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tokio::sync::mpsc::Sender;
+use uuid::Uuid;
+use waybill_bundle::AnswerTerms;
+use waybill_envelope::Opened;
+use waybill_rules::answers::Finding;
+use waybill_rules::job::facts::Sha256;
+use waybill_spool::{Spool, SpoolFile};
+
+use crate::bundle::{Bundle, LoadedReader};
+use crate::destination::Destination;
+use crate::sandbox::bindings::findings::FileKind;
+use crate::sandbox::call::{Bounds, run};
+use crate::sandbox::call_error::CallError;
+use crate::sandbox::measure::Usage;
+use crate::sandbox::worlds::findings::{Reading, ReadingRecord};
+use crate::sandbox::worlds::{CallIdentity, State, reader_settings};
+
+/// What is known of an answer once it has been read to its end.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AnswerReading {
+    /// False for a well-formed message of another kind, which has no findings.
+    pub is_answer: bool,
+    pub reader_digest: Sha256,
+    /// The fingerprint of the key whose signature was verified.
+    pub signed_by: Option<String>,
+    pub was_encrypted: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum AnswerError {
+    /// The file, the keys or the reader are at fault. The text is for people.
+    #[error("{0}")]
+    Unreadable(String),
+    /// The host could not do its part, so another try may succeed.
+    #[error("{0}")]
+    Host(String),
+}
+
+impl Bundle {
+    /// Opens an answer as it was fetched, and sends its findings in chunks. They count only if this returns `Ok`.
+    /// What is decrypted and unpacked goes into `spool`.
+    pub fn read_answer<'a>(
+        &'a self,
+        destination: &'a Destination,
+        name: &'a str,
+        fetched: SpoolFile,
+        spool: &'a Spool,
+        findings: Sender<Vec<Finding>>,
+    ) -> BoxFuture<'a, Result<AnswerReading, AnswerError>> {
+        Box::pin(async move {
+            let (terms, reader) = self.reader()?;
+            let (content, Opened { was_encrypted, signed_by }) =
+                opening::open(terms, destination, fetched, spool).await?;
+            let is_answer = self.run_reader(destination, name, content, findings).await?;
+            Ok(AnswerReading { is_answer, reader_digest: reader.sha256, signed_by, was_encrypted })
+        })
+    }
+
+    /// The content of an answer as its reader gets it: decrypted, verified and unpacked.
+    pub fn open_answer<'a>(
+        &'a self,
+        destination: &'a Destination,
+        fetched: SpoolFile,
+        spool: &'a Spool,
+    ) -> BoxFuture<'a, Result<SpoolFile, AnswerError>> {
+        Box::pin(async move { Ok(opening::open(self.reader()?.0, destination, fetched, spool).await?.0) })
+    }
+
+    fn reader(&self) -> Result<(&AnswerTerms, &LoadedReader), AnswerError> {
+        let none = || AnswerError::Host("this host's bundle has no [answers]".to_owned());
+        self.manifest.answers().zip(self.prepared.reader.as_ref()).ok_or_else(none)
+    }
+
+    /// Returns true if the file is an answer.
+    async fn run_reader(
+        &self,
+        destination: &Destination,
+        name: &str,
+        content: SpoolFile,
+        findings: Sender<Vec<Finding>>,
+    ) -> Result<bool, AnswerError> {
+        const CALL: &str = "read-answer";
+        let (terms, reader) = self.reader()?;
+        let identity =
+            CallIdentity { partner: self.partner.as_str().into(), call: CALL, job: Uuid::nil(), attempt: Uuid::nil() };
+        let (memory_bytes, usage) = (self.manifest.limits.memory_bytes(), Usage::new(CALL, destination.meter.clone()));
+        let mut state = State::new(identity, time::OffsetDateTime::UNIX_EPOCH, memory_bytes, usage);
+        let record = Arc::new(ReadingRecord::default());
+        // The built-in readers name places and elements, but no content. An author's samples are no secret.
+        let is_redacted = terms.reader.builtin().is_none() && !destination.is_rehearsed();
+        let meanings = Arc::clone(&reader.meanings);
+        state.reading = Some(Reading::new(content.clone(), meanings, findings, Arc::clone(&record), is_redacted));
+        state.input = Some(content);
+        let timeout = Duration::from_secs(terms.read_seconds);
+        let (world, name, options) = (Arc::clone(&reader.world), name.to_owned(), reader_settings(&terms.options));
+        let called =
+            run(self.store(state), Bounds { timeout, limit: "read_seconds", stop: None }, |mut store| async move {
+                let outcome = world.read_answer(&mut store, &name, &options).await;
+                (store, outcome)
+            })
+            .await;
+        if let Some(why) = record.invalid() {
+            return Err(AnswerError::Unreadable(why.to_owned()));
+        }
+        let why = match called {
+            Ok((_, FileKind::Answer)) => return Ok(true),
+            Ok((state, FileKind::Other)) if state.reading.as_ref().is_none_or(Reading::is_empty) => return Ok(false),
+            Ok((_, FileKind::Other)) => {
+                "the reader reported findings, and then that the file is no answer; correct the reader".to_owned()
+            }
+            Err(CallError::Host { what, .. }) => return Err(AnswerError::Host(what)),
+            Err(CallError::TimedOut { .. }) if record.waited() > timeout / 2 => {
+                return Err(AnswerError::Host("the findings were stored too slowly for `read_seconds`".to_owned()));
+            }
+            Err(CallError::TimedOut { seconds, .. }) => format!(
+                "the reader did not finish within {seconds} s; if answers are that large, raise read_seconds under [answers] in partner.toml"
+            ),
+            Err(CallError::Failed { text, .. }) => format!("the reader cannot read it: {text}"),
+            Err(error) => format!("the reader failed: {error}"),
+        };
+        Err(AnswerError::Unreadable(why))
+    }
+}

@@ -1,0 +1,291 @@
+//! `findings`: checks what a reader points to, cuts it out of the host's copy of the answer, and passes it on.
+
+mod pages;
+mod words;
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::mpsc::Sender;
+use tokio::time::Instant;
+use waybill_rules::answers::{AnswerResult, Finding, MOST_REASON_CHARACTERS, MOST_WORD_BYTES, Subject};
+use waybill_rules::job::evidence::A_VALUE;
+use waybill_rules::job::remedy::Remedy;
+use waybill_spool::SpoolFile;
+
+use self::pages::{MOST_SPAN_BYTES, Pages};
+use super::State;
+use crate::sandbox::bindings::findings::{self as reported, Escaping, Host, Span};
+use crate::sandbox::bindings::types::Failure;
+use crate::sandbox::call_error::{Fault, HostTrap};
+use crate::sandbox::meanings::Meanings;
+
+/// The plugin interface documents these two limits.
+const MOST_IN_A_CALL: usize = 4096;
+const MOST_REASONS: usize = 8;
+const MOST_KEY_COLUMNS: usize = 16;
+/// A longer word for a result is not repeated in a message, because it may be anything out of the file.
+const SHOWN_CODE_CHARACTERS: usize = 12;
+/// So many of the bytes that the reader has read last are searched for what its texts quote.
+const REMEMBERED_BYTES: usize = 1 << 20;
+/// Shorter words are not redacted, as with a builder's values.
+const SHORTEST_REDACTED: usize = 4;
+
+/// What a call that reads an answer holds.
+pub(crate) struct Reading {
+    pages: Pages,
+    meanings: Arc<Meanings>,
+    receiver: Sender<Vec<Finding>>,
+    record: Arc<ReadingRecord>,
+    count: u64,
+    /// `None` if the reader's texts are not redacted.
+    recent: Option<VecDeque<u8>>,
+}
+
+/// What is still known of a reading after its call has failed or was dropped.
+#[derive(Default)]
+pub(crate) struct ReadingRecord {
+    invalid: OnceLock<String>,
+    /// The time that was spent waiting for the receiver, and the start of the wait that is under way.
+    waits: Mutex<(Duration, Option<Instant>)>,
+}
+
+impl ReadingRecord {
+    /// What was wrong with the first invalid finding. The answer is then unreadable, whatever the reader returned.
+    pub fn invalid(&self) -> Option<&str> {
+        self.invalid.get().map(String::as_str)
+    }
+
+    pub fn waited(&self) -> Duration {
+        let (before, since) = *self.waits.lock().unwrap_or_else(PoisonError::into_inner);
+        before + since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    fn waits_since(&self, since: Option<Instant>) {
+        let before = self.waited();
+        *self.waits.lock().unwrap_or_else(PoisonError::into_inner) = (before, since);
+    }
+}
+
+enum Refusal {
+    Invalid(String),
+    Host(String),
+}
+
+fn by_the_reader(what: &str) -> Refusal {
+    Refusal::Invalid(format!("the reader reported {what}; correct the reader"))
+}
+
+impl Reading {
+    pub fn new(
+        file: SpoolFile,
+        meanings: Arc<Meanings>,
+        receiver: Sender<Vec<Finding>>,
+        record: Arc<ReadingRecord>,
+        is_redacted: bool,
+    ) -> Self {
+        Self { pages: Pages::new(file), meanings, receiver, record, count: 0, recent: is_redacted.then(VecDeque::new) }
+    }
+
+    pub const fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    /// Notes bytes that the reader has received.
+    pub(super) fn remember(&mut self, bytes: &[u8]) {
+        if let Some(recent) = &mut self.recent {
+            recent.extend(bytes);
+            recent.drain(..recent.len().saturating_sub(REMEMBERED_BYTES));
+        }
+    }
+
+    /// Removes from a reader's text each run of letters and digits that occurs in what it has read last.
+    pub(super) fn without_content(&self, text: &str) -> String {
+        let Some(recent) = &self.recent else { return text.to_owned() };
+        let bytes = <[&[u8]; 2]>::from(recent.as_slices()).concat();
+        let content = String::from_utf8_lossy(&bytes);
+        let mut kept = String::new();
+        for piece in text.split_inclusive(|character: char| !character.is_alphanumeric()) {
+            let word = piece.trim_end_matches(|character: char| !character.is_alphanumeric());
+            let is_content = word.chars().count() >= SHORTEST_REDACTED && content.contains(word);
+            kept.extend([if is_content { A_VALUE } else { word }, piece.strip_prefix(word).unwrap_or_default()]);
+        }
+        kept
+    }
+
+    async fn take(&mut self, found: Vec<reported::Finding>) -> Result<(), Refusal> {
+        if let Some(why) = self.record.invalid() {
+            return Err(Refusal::Invalid(why.to_owned()));
+        }
+        if found.len() > MOST_IN_A_CALL {
+            return Err(by_the_reader("more than 4,096 findings in one call"));
+        }
+        self.count += found.len() as u64;
+        // A statement takes at least a sign for its result and a separator.
+        if self.count > self.pages.file_bytes().div_ceil(2) {
+            return Err(by_the_reader("more findings than the file has room for"));
+        }
+        let mut chunk = Vec::with_capacity(found.len());
+        for one in found {
+            chunk.push(self.finding(one).await?);
+        }
+        if chunk.is_empty() {
+            return Ok(());
+        }
+        self.record.waits_since(Some(Instant::now()));
+        let sent = self.receiver.send(chunk).await;
+        self.record.waits_since(None);
+        sent.map_err(|_| Refusal::Host("the findings could not be stored".to_owned()))
+    }
+
+    async fn finding(&mut self, found: reported::Finding) -> Result<Finding, Refusal> {
+        let reported::Finding { delivery, subject, code: code_span, reason, escaping } = found;
+        let delivery = match delivery {
+            Some(span) => Some(self.word(span, escaping, "the delivery").await?),
+            None => None,
+        };
+        let subject = match subject {
+            reported::Subject::File => Subject::File,
+            reported::Subject::Group(span) => Subject::Group(self.word(span, escaping, "a group").await?),
+            reported::Subject::Row(spans) if (1..=MOST_KEY_COLUMNS).contains(&spans.len()) => {
+                let mut key = Vec::with_capacity(spans.len());
+                for span in spans {
+                    key.push(self.word(span, escaping, "a row").await?);
+                }
+                Subject::Row(key)
+            }
+            reported::Subject::Row(_) => return Err(by_the_reader("a row whose key has no word, or more than 16")),
+        };
+        let code = self.word(code_span, escaping, "the result").await?;
+        let about_code = |what: &str| {
+            let shown =
+                if code.chars().count() <= SHOWN_CODE_CHARACTERS { format!(" {code:?}") } else { String::new() };
+            Refusal::Invalid(format!(
+                "the result{shown} at byte {} {what} under [answers] in partner.toml",
+                code_span.at
+            ))
+        };
+        let result = match (self.meanings.of(&code), &subject) {
+            (None, _) => {
+                return Err(about_code(
+                    "has no known meaning; ask the partner, and add it to `accepted`, `received`, `partly_accepted` or `refused`",
+                ));
+            }
+            (Some(AnswerResult::PartlyAccepted), Subject::Row(_)) => {
+                return Err(about_code(
+                    "means partly accepted, which a single row cannot be; ask the partner, and give it another meaning",
+                ));
+            }
+            // The answer does not say which of its rows were refused, so the group needs a person.
+            (Some(AnswerResult::PartlyAccepted), Subject::Group(_)) => AnswerResult::Refused,
+            (Some(result), _) => result,
+        };
+        if reason.len() > MOST_REASONS {
+            return Err(by_the_reader("more than 8 reasons in a finding"));
+        }
+        let mut reasons = Vec::new();
+        for span in reason {
+            reasons.push(self.text(span, escaping, "a reason").await?);
+        }
+        reasons.retain(|text| !text.is_empty());
+        let reason = (!reasons.is_empty()).then(|| shortened(reasons.join(" ")));
+        Ok(Finding { delivery, subject, code, result, reason })
+    }
+
+    async fn word(&mut self, span: Span, escaping: Escaping, what: &str) -> Result<String, Refusal> {
+        let word = self.text(span, escaping, what).await?;
+        if word.is_empty() {
+            let at = span.at;
+            return Err(Refusal::Invalid(format!(
+                "the word for {what} at byte {at} is empty; ask the partner, or check the reader's settings"
+            )));
+        }
+        Ok(word)
+    }
+
+    async fn text(&mut self, Span { at, length }: Span, escaping: Escaping, what: &str) -> Result<String, Refusal> {
+        if at.checked_add(length.into()).is_none_or(|end| end > self.pages.file_bytes()) {
+            return Err(by_the_reader(&format!("a word for {what} that lies outside the file")));
+        }
+        let too_long = || {
+            Refusal::Invalid(format!(
+                "the word for {what} at byte {at} has more than {MOST_WORD_BYTES} bytes; ask the partner, or check the reader's settings"
+            ))
+        };
+        if length as usize > MOST_SPAN_BYTES {
+            return Err(too_long());
+        }
+        let bytes = self.pages.cut(at, length as usize).await.map_err(|error| Refusal::Host(error.to_string()))?;
+        if bytes.trim_ascii().len() > MOST_WORD_BYTES {
+            return Err(too_long());
+        }
+        Ok(words::text(bytes, escaping))
+    }
+}
+
+fn shortened(reason: String) -> String {
+    if reason.chars().count() <= MOST_REASON_CHARACTERS {
+        return reason;
+    }
+    reason.chars().take(MOST_REASON_CHARACTERS - 1).chain(['…']).collect()
+}
+
+impl Host for State {
+    async fn report(&mut self, found: Vec<reported::Finding>) -> wasmtime::Result<Result<(), Failure>> {
+        self.usage.host_call("findings.report");
+        let Some(reading) = &mut self.reading else {
+            return Ok(Err(Failure::Forbidden("findings can be reported only in `read-answer`".to_owned())));
+        };
+        match reading.take(found).await {
+            Ok(()) => Ok(Ok(())),
+            Err(Refusal::Invalid(why)) => Ok(Err(Failure::Invalid(reading.record.invalid.get_or_init(|| why).clone()))),
+            Err(Refusal::Host(what)) => {
+                self.note_fault(Fault::Host { what: what.clone(), remedy: Remedy::AnotherAttempt });
+                Err(HostTrap::Host(what).into())
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What a hostile reader could report. Each mistake stays on record, although the reader goes on.
+    #[tokio::test]
+    async fn a_reader_can_neither_invent_words_nor_quote_the_answer() {
+        const FILE: &[u8] = b"OK;PART;Anna Lindqvist;   ";
+        let directory = tempfile::tempdir().unwrap();
+        let mut draft = waybill_spool::Spool::open(directory.path()).unwrap().create(100).unwrap();
+        draft.write(FILE).await.unwrap();
+        let file = draft.finish().await.unwrap();
+        let words = [("OK".to_owned(), AnswerResult::Accepted), ("PART".to_owned(), AnswerResult::PartlyAccepted)];
+        let meanings = Arc::new(Meanings::join(Vec::new(), &words.into()).unwrap());
+        let row = |at, length| reported::Finding {
+            delivery: None,
+            subject: reported::Subject::Row(vec![Span { at: 8, length: 4 }]),
+            code: Span { at, length },
+            reason: Vec::new(),
+            escaping: Escaping::Plain,
+        };
+        for (found, why) in [
+            (vec![row(0, 2), row(u64::MAX, 2)], "outside the file"),
+            (vec![row(23, 3)], "is empty"),
+            (vec![row(8, 14)], "the result at byte 8 has no known meaning"),
+            (vec![row(3, 4)], "a single row cannot be"),
+            (vec![row(0, 2); 14], "more findings than the file has room for"),
+        ] {
+            let (sender, mut receiver) = tokio::sync::mpsc::channel(4);
+            let (mut state, record) = (State::for_test(), Arc::new(ReadingRecord::default()));
+            state.reading = Some(Reading::new(file.clone(), Arc::clone(&meanings), sender, Arc::clone(&record), true));
+            state.input = Some(file.clone());
+            assert!(state.report(found).await.unwrap().is_err());
+            assert!(state.report(vec![row(0, 2)]).await.unwrap().is_err());
+            assert!(record.invalid().unwrap().contains(why), "{:?}", record.invalid());
+            assert!(receiver.try_recv().is_err());
+            crate::sandbox::bindings::input::Host::read(&mut state, 0, 100).await.unwrap().unwrap();
+            assert_eq!(state.safe_text("line 1: \"Anna Lindqvist\" OK"), "line 1: \"(a value) (a value)\" OK");
+        }
+    }
+}

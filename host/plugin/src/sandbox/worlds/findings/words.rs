@@ -1,0 +1,69 @@
+//! Makes text of the bytes that a reader points to.
+
+use std::borrow::Cow;
+
+use crate::sandbox::bindings::findings::Escaping;
+
+/// The characters of Windows-1252 from 0x80 to 0x9f. All its others are those of Unicode with the same number.
+const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
+
+/// Decodes and unescapes a word. Tabs and line breaks become blanks, and other control characters are removed.
+pub(super) fn text(bytes: &[u8], escaping: Escaping) -> String {
+    let decoded =
+        std::str::from_utf8(bytes).map_or_else(|_| bytes.iter().map(|byte| legacy(*byte)).collect(), Cow::Borrowed);
+    let mut plain = match escaping {
+        Escaping::Xml if decoded.contains('&') => Cow::Owned(without_entities(&decoded)),
+        Escaping::DoubledQuotes if decoded.contains('"') => Cow::Owned(decoded.replace("\"\"", "\"")),
+        Escaping::Plain | Escaping::Xml | Escaping::DoubledQuotes => decoded,
+    };
+    if plain.contains(char::is_control) {
+        plain = Cow::Owned(plain.replace("\r\n", " ").replace(['\t', '\n', '\r'], " ").replace(char::is_control, ""));
+    }
+    plain.trim().to_owned()
+}
+
+fn legacy(byte: u8) -> char {
+    byte.checked_sub(0x80).and_then(|index| WINDOWS_1252.chars().nth(index.into())).unwrap_or(byte.into())
+}
+
+/// An entity that XML itself does not define stays as it is.
+fn without_entities(text: &str) -> String {
+    let mut pieces = text.split('&');
+    let mut plain = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let known = piece.split_once(';').and_then(|(name, rest)| Some((entity(name)?, rest)));
+        let (character, rest) = known.unwrap_or(('&', piece));
+        plain.push(character);
+        plain.push_str(rest);
+    }
+    plain
+}
+
+fn entity(name: &str) -> Option<char> {
+    let number = match name {
+        "amp" => return Some('&'),
+        "lt" => return Some('<'),
+        "gt" => return Some('>'),
+        "quot" => return Some('"'),
+        "apos" => return Some('\''),
+        _ => name.strip_prefix('#')?,
+    };
+    char::from_u32(number.strip_prefix('x').map_or_else(|| number.parse(), |hex| u32::from_str_radix(hex, 16)).ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_word_is_decoded_unescaped_and_cleaned() {
+        for (bytes, escaping, word) in [
+            (&b" A&amp;lt;B &#228;&#xDF; &own; &#0;& "[..], Escaping::Xml, "A&lt;B äß &own; &"),
+            (b"say \"\"no\"\"", Escaping::DoubledQuotes, "say \"no\""),
+            (b"\x80 5 f\xfcr \x9f", Escaping::Plain, "€ 5 für Ÿ"),
+            ("für\0\x1b &amp;\r\nzwei\n".as_bytes(), Escaping::Plain, "für &amp; zwei"),
+        ] {
+            assert_eq!(text(bytes, escaping), word);
+        }
+    }
+}

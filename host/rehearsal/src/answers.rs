@@ -1,0 +1,199 @@
+//! Runs a bundle's reader alone on the samples in `tests/answers/`.
+//!
+//! Each file there is an answer. What the reader finds in `NAME` is compared with `NAME.findings` beside it. The sample is
+//! then read again, empty and cut off at several places, where the reader must neither crash nor find anything new.
+
+use std::collections::{BTreeSet, HashSet};
+use std::path::{Path, PathBuf};
+
+use tokio::time::Instant;
+use waybill_bundle::AnswerTerms;
+use waybill_plugin::{AnswerError, Bundle, CallError, CallMeasurement, Meter};
+use waybill_rules::answers::{Finding, Subject};
+use waybill_spool::Spool;
+
+use super::report::{CaseReport, Check};
+use super::ties::{self, Quotable};
+use super::{RehearsalError, failed, findings, golden};
+
+const GOLDEN_ENDING: &str = ".findings";
+/// A sample is cut at the end of each of so many equal parts.
+const PARTS: usize = 8;
+
+pub(super) struct Sample {
+    /// `answers/` and the name of its file.
+    pub name: String,
+    path: PathBuf,
+}
+
+pub(super) fn samples(tests: &Path) -> Result<Vec<Sample>, RehearsalError> {
+    let folder = tests.join("answers");
+    let entries = match std::fs::read_dir(&folder) {
+        Ok(entries) => entries,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) => return Err(failed(&folder, error)),
+    };
+    let mut samples = Vec::new();
+    for entry in entries {
+        let entry = entry.map_err(|error| failed(&folder, error))?;
+        let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
+        if path.is_file() && !name.starts_with('.') && !name.ends_with(GOLDEN_ENDING) {
+            samples.push(Sample { name: format!("answers/{name}"), path });
+        }
+    }
+    samples.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(samples)
+}
+
+/// What all samples of a bundle share.
+pub(super) struct SampleRunner<'a> {
+    pub bundle: &'a Bundle,
+    pub terms: &'a AnswerTerms,
+    pub spool: Spool,
+    /// What a partner could quote of each file that the cases deliver.
+    pub deliveries: Vec<Quotable>,
+}
+
+enum Read {
+    Findings(Vec<Finding>),
+    NoAnswer,
+    Unreadable(String),
+    /// The reader trapped, hung or exceeded a limit.
+    Crashed(String),
+}
+
+impl SampleRunner<'_> {
+    pub async fn test(&self, sample: &Sample, bless: bool) -> Result<CaseReport, RehearsalError> {
+        let (began, mut calls, mut checks) = (Instant::now(), Vec::new(), Vec::new());
+        let bytes = std::fs::read(&sample.path).map_err(|error| failed(&sample.path, error))?;
+        let file_name = sample.path.file_name().unwrap_or_default().to_string_lossy();
+        let name = match self.terms.name.folder() {
+            "" => file_name.to_string(),
+            folder => format!("{folder}/{file_name}"),
+        };
+        let whole = self.read(&name, &bytes, &mut calls).await?;
+        if let Read::Crashed(why) = &whole {
+            checks.push(Check::bad("findings", why.clone()));
+        } else {
+            let path = sample.path.with_file_name(format!("{file_name}{GOLDEN_ENDING}"));
+            checks.push(golden::compare("findings", "what was found", &path, whole.in_words().as_bytes(), bless)?);
+            checks.push(self.cut_off(&name, &bytes, &whole, &mut calls).await?);
+        }
+        if let Read::Findings(found) = &whole
+            && !self.deliveries.is_empty()
+        {
+            let quoted = found.iter().map(|one| one.delivery.as_deref().or(self.terms.name.quote_in(&name)));
+            checks.push(Check::good("tie", ties::in_words(&quoted.collect(), self.terms, &self.deliveries)));
+        }
+        Ok(CaseReport {
+            name: sample.name.clone(),
+            passed: checks.iter().all(|check| check.passed),
+            seconds: began.elapsed().as_secs_f64(),
+            final_name: None,
+            checks,
+            faults: Vec::new(),
+            sessions: Vec::new(),
+            calls: self.reported(&calls),
+        })
+    }
+
+    fn reported(&self, calls: &[CallMeasurement]) -> Vec<super::report::CallReport> {
+        let mut reports = findings::calls(calls, &self.bundle.manifest.limits);
+        for report in &mut reports {
+            report.limit_milliseconds = self.terms.read_seconds * 1000;
+        }
+        reports
+    }
+
+    /// A partner's file may be fetched while it is being written.
+    async fn cut_off(
+        &self,
+        name: &str,
+        bytes: &[u8],
+        whole: &Read,
+        calls: &mut Vec<CallMeasurement>,
+    ) -> Result<Check, RehearsalError> {
+        const NAME: &str = "cut off";
+        let known: Option<HashSet<String>> =
+            if let Read::Findings(found) = whole { Some(found.iter().map(statement).collect()) } else { None };
+        let lengths: BTreeSet<usize> = (0..PARTS).map(|part| bytes.len() * part / PARTS).collect();
+        for &length in &lengths {
+            let what = match self.read(name, bytes.get(..length).unwrap_or_default(), calls).await? {
+                Read::Crashed(why) => Some(why),
+                Read::Findings(found) => {
+                    let is_new = |said: &String| known.as_ref().is_some_and(|known| !known.contains(said));
+                    let new = found.iter().map(statement).find(is_new);
+                    new.map(|said| format!("the reader found `{said}`, which the whole file does not say"))
+                }
+                Read::NoAnswer | Read::Unreadable(_) => None,
+            };
+            if let Some(what) = what {
+                let says =
+                    format!("in the sample's first {length} bytes, {what}; return a failure if a file is incomplete");
+                return Ok(Check::bad(NAME, says));
+            }
+        }
+        Ok(Check::good(NAME, format!("no crash and no new finding in {} shortened copies", lengths.len())))
+    }
+
+    async fn read(&self, name: &str, bytes: &[u8], calls: &mut Vec<CallMeasurement>) -> Result<Read, RehearsalError> {
+        let mut draft = self.spool.create(u64::MAX)?;
+        draft.write(bytes).await?;
+        let (file, meter) = (draft.finish().await?, Meter::default());
+        let destination = self.bundle.sample_destination(meter.clone());
+        let (sender, mut receiver) = tokio::sync::mpsc::channel::<Vec<Finding>>(1);
+        let collecting = async {
+            let mut found = Vec::new();
+            while let Some(chunk) = receiver.recv().await {
+                found.extend(chunk);
+            }
+            found
+        };
+        let (read, found) =
+            tokio::join!(self.bundle.read_answer(&destination, name, file, &self.spool, sender), collecting);
+        calls.extend(meter.calls());
+        let crash = meter
+            .calls()
+            .into_iter()
+            .filter_map(|call| call.failed)
+            .find(|error| !matches!(error, CallError::Failed { .. }));
+        Ok(match (read, crash) {
+            (Err(AnswerError::Host(why)), _) => return Err(RehearsalError::Sample { why }),
+            (_, Some(error)) => Read::Crashed(error.with_places()),
+            (Err(AnswerError::Unreadable(why)), None) => Read::Unreadable(why),
+            (Ok(reading), None) if reading.is_answer => Read::Findings(found),
+            (Ok(_), None) => Read::NoAnswer,
+        })
+    }
+}
+
+impl Read {
+    /// The text of its golden file.
+    fn in_words(&self) -> String {
+        match self {
+            Self::Findings(found) if found.is_empty() => "no findings\n".to_owned(),
+            Self::Findings(found) => {
+                let lines = found.iter().map(|one| {
+                    let reason = one.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+                    [statement(one), reason, "\n".to_owned()].concat()
+                });
+                lines.collect()
+            }
+            Self::NoAnswer => "not an answer\n".to_owned(),
+            Self::Unreadable(why) | Self::Crashed(why) => format!("unreadable: {why}\n"),
+        }
+    }
+}
+
+/// A finding without its reason.
+fn statement(finding: &Finding) -> String {
+    let subject = match &finding.subject {
+        Subject::File => "file".to_owned(),
+        Subject::Row(key) => {
+            format!("row {}", key.iter().map(|word| format!("{word:?}")).collect::<Vec<_>>().join(" "))
+        }
+        Subject::Group(name) => format!("group {name:?}"),
+    };
+    let of = finding.delivery.as_ref().map(|word| format!(" of {word:?}")).unwrap_or_default();
+    format!("{subject}{of} is {} ({})", finding.result.code().replace('_', " "), finding.code)
+}

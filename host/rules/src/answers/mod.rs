@@ -1,0 +1,131 @@
+//! The partner's answers, as a reader plugin finds them: what a file can say, and what the host concludes from it.
+//!
+//! How findings are tied to deliveries and added up is decided in the schema (`add_findings`, `judge_answers`).
+
+mod pattern;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+pub use self::pattern::{AnswerPattern, PatternError};
+
+/// The most bytes of a word that names a delivery, a row or a result. A longer one makes the answer unreadable.
+pub const MOST_WORD_BYTES: usize = 1024;
+/// A reason is shortened to this many characters.
+pub const MOST_REASON_CHARACTERS: usize = 400;
+
+/// What a partner says of a file, or of a row in it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum AnswerResult {
+    /// It has arrived, and the partner has not decided yet.
+    Received,
+    Accepted,
+    /// Some rows were accepted, and others were not.
+    PartlyAccepted,
+    Refused,
+}
+
+impl AnswerResult {
+    pub const ALL: [Self; 4] = [Self::Received, Self::Accepted, Self::PartlyAccepted, Self::Refused];
+
+    /// Its name in the database, in JSON and in `partner.toml`.
+    pub const fn code(self) -> &'static str {
+        match self {
+            Self::Received => "received",
+            Self::Accepted => "accepted",
+            Self::PartlyAccepted => "partly_accepted",
+            Self::Refused => "refused",
+        }
+    }
+
+    pub fn from_code(code: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|result| result.code() == code)
+    }
+}
+
+/// What a finding is about.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Subject {
+    File,
+    /// One row, with a word for each column of its key.
+    Row(Vec<String>),
+    /// Several rows that the answer names only together, such as a block of payments or a transaction set.
+    Group(String),
+}
+
+/// One statement in an answer. The host has cut every text out of the file itself, where the reader pointed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finding {
+    /// The word that names the delivery. Without it, the answer's name or the row's key has to do so.
+    pub delivery: Option<String>,
+    pub subject: Subject,
+    /// The partner's word for the result.
+    pub code: String,
+    /// What that word means.
+    pub result: AnswerResult,
+    pub reason: Option<String>,
+}
+
+/// What a partner can quote in order to name a delivery.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum TieBy {
+    Key,
+    /// The name of our file, with or without its folders.
+    Name,
+    /// That name without its folders and its extensions.
+    Stem,
+    Serial,
+    /// The word that the builder has reported for the file.
+    Reference,
+    /// The key of each row, for findings that name no delivery.
+    Rows,
+}
+
+impl TieBy {
+    pub const ALL: [Self; 6] = [Self::Key, Self::Name, Self::Stem, Self::Serial, Self::Reference, Self::Rows];
+
+    pub const fn code(self) -> &'static str {
+        match self {
+            Self::Key => "key",
+            Self::Name => "name",
+            Self::Stem => "stem",
+            Self::Serial => "serial",
+            Self::Reference => "reference",
+            Self::Rows => "rows",
+        }
+    }
+}
+
+/// What a destination says about its answers. The database stores it among the rules, under `answers`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AnswerRules {
+    /// The files that are answers.
+    pub name: AnswerPattern,
+    /// How long after a delivery its answers are expected.
+    pub period_seconds: u64,
+    /// How often the folder is listed during that time.
+    pub every_seconds: u64,
+    /// How long an answer's content, and the words about rows in it, are kept after it was fetched.
+    pub keep_seconds: u64,
+    /// The limit of an answer's size, before and after it is unpacked.
+    pub most_bytes: u64,
+    pub tie_by: Vec<TieBy>,
+    /// The query whose `row_key` the partner quotes. It is `None` if no query has one.
+    pub query: Option<String>,
+    /// The partner lists only the rows that it has not accepted.
+    pub accepts_unnamed_rows: bool,
+    /// The name of the built-in reader, or of the component's file.
+    pub reader: String,
+    /// The digest of everything in the bundle that decides how an answer is opened and read.
+    pub digest: String,
+}
+
+impl AnswerRules {
+    /// Reads them from a destination's rules, as the database stores those.
+    pub fn from_stored(rules: &serde_json::Value) -> serde_json::Result<Option<Self>> {
+        rules.get("answers").map(Self::deserialize).transpose()
+    }
+}

@@ -1,0 +1,153 @@
+//! Which files at the partner are answers, and what their names quote.
+
+use serde::{Deserialize, Serialize};
+
+use super::TieBy;
+use crate::job::names::check_name;
+
+const PLACEHOLDERS: [(&str, TieBy); 5] = [
+    ("{key}", TieBy::Key),
+    ("{final.name}", TieBy::Name),
+    ("{final.stem}", TieBy::Stem),
+    ("{serial}", TieBy::Serial),
+    ("{reference}", TieBy::Reference),
+];
+
+/// A fixed folder and a file name, in which `*` stands for any text, and one placeholder may quote the delivery.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct AnswerPattern {
+    text: String,
+    expression: regex::Regex,
+    quotes: Option<TieBy>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PatternError {
+    #[error("it is no name below the destination's directory: {0}")]
+    NoName(String),
+    #[error("its folder must be fixed: use `*` and placeholders only after the last `/`")]
+    FolderVaries,
+    #[error(
+        "it may have one placeholder, out of {{key}}, {{final.name}}, {{final.stem}}, {{serial}} and {{reference}}"
+    )]
+    Placeholder,
+    #[error("a `*` stands next to the placeholder, so nothing shows where that begins or ends")]
+    Unbounded,
+}
+
+impl AnswerPattern {
+    pub fn parse(text: &str) -> Result<Self, PatternError> {
+        let (folder, file) = text.rsplit_once('/').unwrap_or(("", text));
+        if folder.contains(['*', '{', '}']) {
+            return Err(PatternError::FolderVaries);
+        }
+        let placeholder = PLACEHOLDERS.into_iter().find(|(word, _)| file.contains(word));
+        let (before, after) = placeholder.and_then(|(word, _)| file.split_once(word)).unwrap_or((file, ""));
+        if [before, after].iter().any(|part| part.contains(['{', '}'])) {
+            return Err(PatternError::Placeholder);
+        }
+        if placeholder.is_some() && (before.ends_with('*') || after.starts_with('*')) {
+            return Err(PatternError::Unbounded);
+        }
+        check_name(&text.replace(['*', '{', '}'], "x")).map_err(|error| PatternError::NoName(error.to_string()))?;
+        let literal = |part: &str| part.split('*').map(regex::escape).collect::<Vec<_>>().join(".*?");
+        let quote = match placeholder {
+            None => "",
+            Some((_, TieBy::Serial)) => "([0-9]+)",
+            // A key may contain the sign that follows it, while the text behind a `*` is usually a date or a number.
+            Some(_) => "(.+)",
+        };
+        let expression = regex::Regex::new(&format!("^{}{quote}{}$", literal(before), literal(after)))
+            .map_err(|error| PatternError::NoName(error.to_string()))?;
+        Ok(Self { text: text.to_owned(), expression, quotes: placeholder.map(|(_, quotes)| quotes) })
+    }
+
+    pub fn as_str(&self) -> &str {
+        &self.text
+    }
+
+    /// The folder of the answers. It is empty for the destination's own directory.
+    pub fn folder(&self) -> &str {
+        self.text.rsplit_once('/').map_or("", |(folder, _)| folder)
+    }
+
+    /// The text with which every answer's file name begins.
+    pub fn prefix(&self) -> &str {
+        let file = self.text.rsplit('/').next().unwrap_or_default();
+        file.split(['*', '{']).next().unwrap_or_default()
+    }
+
+    /// `name` is relative to the destination's directory.
+    pub fn matches(&self, name: &str) -> bool {
+        self.file_name(name).is_some_and(|file| self.expression.is_match(file))
+    }
+
+    /// What the placeholder stands for, if there is one.
+    pub const fn quotes(&self) -> Option<TieBy> {
+        self.quotes
+    }
+
+    /// The word in this name that stands where the placeholder does.
+    pub fn quote_in<'a>(&self, name: &'a str) -> Option<&'a str> {
+        Some(self.expression.captures(self.file_name(name)?)?.get(1)?.as_str())
+    }
+
+    fn file_name<'a>(&self, name: &'a str) -> Option<&'a str> {
+        let (folder, file) = name.rsplit_once('/').unwrap_or(("", name));
+        (folder == self.folder()).then_some(file)
+    }
+}
+
+impl PartialEq for AnswerPattern {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
+    }
+}
+
+impl Eq for AnswerPattern {}
+
+impl TryFrom<String> for AnswerPattern {
+    type Error = PatternError;
+
+    fn try_from(text: String) -> Result<Self, PatternError> {
+        Self::parse(&text)
+    }
+}
+
+impl From<AnswerPattern> for String {
+    fn from(pattern: AnswerPattern) -> Self {
+        pattern.text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_quotes_what_stands_in_the_place_of_the_placeholder() {
+        for (pattern, name, matches, quote) in [
+            ("out/*.xml", "out/a.b.xml", true, None),
+            ("out/*.xml", "out/deeper/a.xml", false, None),
+            ("out/*.xml", "a.xml", false, None),
+            ("a+b.*", "a+b.ok", true, None),
+            ("{final.stem}.ok", "PAY_1.ok", true, Some("PAY_1")),
+            ("out/R_{key}_*.csv", "out/R_a_b_20260302.csv", true, Some("a_b")),
+            ("*_{serial}.997", "x_y_0017.997", true, Some("0017")),
+            ("*_{serial}.997", "x_y.997", false, None),
+        ] {
+            let parsed = AnswerPattern::parse(pattern).unwrap();
+            assert_eq!((parsed.matches(name), parsed.quote_in(name)), (matches, quote), "{pattern} {name}");
+        }
+    }
+
+    #[test]
+    fn a_pattern_that_cannot_be_listed_or_read_is_refused() {
+        assert_eq!(AnswerPattern::parse("{key}/a.ok"), Err(PatternError::FolderVaries));
+        assert_eq!(AnswerPattern::parse("{key}-{serial}.ok"), Err(PatternError::Placeholder));
+        assert_eq!(AnswerPattern::parse("{final}.ok"), Err(PatternError::Placeholder));
+        assert_eq!(AnswerPattern::parse("{key}*.ok"), Err(PatternError::Unbounded));
+        assert!(matches!(AnswerPattern::parse("../*.ok"), Err(PatternError::NoName(_))));
+    }
+}

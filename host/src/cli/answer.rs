@@ -1,0 +1,213 @@
+//! `waybill answer`: the files in which partners answer, and a person's decisions about those that fit no job.
+
+use std::path::PathBuf;
+
+use waybill_api::requests::answers::{DismissAnswer, DownloadAnswer, FetchAnswers, ListAnswers, ShowAnswer, TieAnswer};
+use waybill_api::requests::fields::{Limit, Words};
+use waybill_operations::answers::{AnswerDetails, part_in_words, result_of_part, state_in_words};
+use waybill_operations::words::{bounded, counted};
+use waybill_rules::job::status::Role;
+use waybill_store::answers::read::{Answer, AnswerState};
+
+use super::arguments::{By, Tenant, job_name, words};
+use super::backend::Backend;
+use super::output::{Ended, Output};
+use super::saved_files::{self, require_free};
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum AnswerCommand {
+    /// List the answers that were fetched, newest first.
+    #[command(after_help = "Examples:\n  waybill answer list acme\n  waybill answer list --needs-person")]
+    List {
+        /// The destination's name or id [default: all].
+        destination: Option<String>,
+        /// Only those that cannot be read or tied, and that nobody has dismissed.
+        #[arg(long)]
+        needs_person: bool,
+        /// The most answers to list, up to 500.
+        #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=500))]
+        limit: u16,
+        /// Go on after an earlier page, which has named this value.
+        #[arg(long)]
+        cursor: Option<String>,
+        #[command(flatten)]
+        tenant: Tenant,
+    },
+    /// Show an answer: its checksum, its reader and signer, and how each of its parts was tied.
+    #[command(after_help = "Example:\n  waybill answer show 01a2b3c4\n\nExit code 0: shown; 3: no such answer.")]
+    Show(OneAnswer),
+    /// State that an answer, or a part of it, is about this job. This is final.
+    ///
+    /// It then counts like one that the host has tied, so it can settle an unknown outcome. It needs the role reconciler.
+    #[command(
+        after_help = "Example:\n  waybill answer tie 01a2b3c4 --job PAY-0612 --reason 'the bank has confirmed it' --as ada@example.com\n\n\
+Exit code 0: tied; 3: no such answer, part or job; 4: refused, with the reason."
+    )]
+    Tie {
+        #[command(flatten)]
+        target: OneAnswer,
+        /// The job's delivery key or id.
+        #[arg(long, value_parser = job_name)]
+        job: String,
+        /// The part's number, as `waybill answer show` lists it. Not needed if only one is not tied.
+        #[arg(long, value_name = "N")]
+        part: Option<u32>,
+        /// How you know.
+        #[arg(long, value_name = "WORDS", value_parser = words)]
+        reason: String,
+        #[command(flatten)]
+        by: By,
+    },
+    /// Say that nobody needs to act on an answer that cannot be read or tied.
+    #[command(
+        after_help = "Example:\n  waybill answer dismiss 01a2b3c4 --reason 'it answers a file of our old tool' --as ada@example.com\n\n\
+Exit code 0: it needs no person any more; 3: no such answer."
+    )]
+    Dismiss {
+        #[command(flatten)]
+        target: OneAnswer,
+        /// The reason, for the record.
+        #[arg(long, value_name = "WORDS", value_parser = words)]
+        reason: String,
+        #[command(flatten)]
+        by: By,
+    },
+    /// Have a host list a destination's answers now, and read again those that it could not read.
+    #[command(after_help = "Example:\n  waybill answer fetch acme --as ada@example.com\n\n\
+Exit code 0: requested; 3: no such destination; 4: its bundle has no [answers].")]
+    Fetch {
+        /// The destination's name or id.
+        destination: String,
+        #[command(flatten)]
+        tenant: Tenant,
+        #[command(flatten)]
+        by: By,
+    },
+    /// Save an answer byte for byte as it was fetched, so an encrypted one stays encrypted.
+    ///
+    /// It needs the role downloader, and is recorded in the audit. Only you can read what is saved. It overwrites nothing.
+    #[command(after_help = "Example:\n  waybill answer download 01a2b3c4 --output report.xml --as ada@example.com\n\n\
+Exit code 0: saved; 2: the output exists; 3: no such answer; 4: it is no longer kept; 5: interrupted.")]
+    Download {
+        #[command(flatten)]
+        target: OneAnswer,
+        /// A new file, or a directory in which the answer gets its own name.
+        #[arg(long = "output", short = 'o', value_name = "PATH")]
+        path: PathBuf,
+        #[command(flatten)]
+        by: By,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct OneAnswer {
+    /// The answer's id, or enough of its beginning.
+    answer: String,
+    #[command(flatten)]
+    tenant: Tenant,
+}
+
+impl AnswerCommand {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        match self {
+            Self::List { destination, needs_person, limit, cursor, tenant } => {
+                let request = ListAnswers { destination, needs_person, limit: Limit(limit), cursor };
+                let page = backend.ask(&tenant, None, request).await?;
+                output.answer(&page, || listed(&page.items, page.next.as_deref(), needs_person))?;
+                Ok(Ended::Done)
+            }
+            Self::Show(OneAnswer { answer, tenant }) => {
+                let shown = backend.ask(&tenant, None, ShowAnswer { answer }).await?;
+                output.answer(&shown, || in_words(&shown, tenant.typed.as_deref()))?;
+                Ok(Ended::Done)
+            }
+            Self::Tie { target: OneAnswer { answer, tenant }, job, part, reason, by } => {
+                let request = TieAnswer { answer, job, part, reason: Words(reason) };
+                output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
+            }
+            Self::Dismiss { target: OneAnswer { answer, tenant }, reason, by } => {
+                let request = DismissAnswer { answer, reason: Words(reason) };
+                output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
+            }
+            Self::Fetch { destination, tenant, by } => {
+                let requested = backend.ask(&tenant, Some(&by), FetchAnswers { destination }).await?;
+                output.done(&requested, " `waybill answer list` shows what it finds.")
+            }
+            Self::Download { target: OneAnswer { answer, tenant }, path, by } => {
+                saved_files::require_no_pipe(&path)?;
+                let session = backend.open(Role::Api, &tenant, Some(&by)).await?;
+                let save = async {
+                    let is_directory = saved_files::is_directory(&path);
+                    if !is_directory {
+                        require_free(&path)?;
+                    }
+                    let download = session.download(DownloadAnswer { answer }).await?;
+                    let path = if is_directory {
+                        saved_files::make_directory(&path).await?;
+                        path.join(saved_files::without_folders(&download.name))
+                    } else {
+                        path.clone()
+                    };
+                    Ok(vec![saved_files::write_hidden(download, path, !output.is_json()).await?])
+                };
+                saved_files::finish(Box::pin(save), output).await
+            }
+        }
+    }
+}
+
+fn listed(answers: &[Answer], next: Option<&str>, needs_person: bool) -> String {
+    if answers.is_empty() {
+        return if needs_person { "No answer needs a person." } else { "No answer was fetched." }.to_owned();
+    }
+    let entry = |one: &Answer| {
+        let needs = if one.needs_person { "Needs a person. " } else { "" };
+        let (name, state) = (bounded(&one.name, 200), state_in_words(one));
+        format!("{}  {}  {}  {name}\n    {needs}{state}", one.answer, one.fetched_at, one.destination_name)
+    };
+    let more = next.map(|next| format!("There are more. Add --cursor {next}"));
+    answers.iter().map(entry).chain(more).collect::<Vec<_>>().join("\n")
+}
+
+fn in_words(AnswerDetails { answer, sentence, parts }: &AnswerDetails, tenant: Option<&str>) -> String {
+    let facts = [
+        ("answer", Some(answer.answer.to_string())),
+        ("name", Some(bounded(&answer.name, 400))),
+        ("destination", Some(answer.destination_name.clone())),
+        ("fetched", Some(answer.fetched_at.to_string())),
+        ("size", answer.bytes.map(|bytes| counted(bytes, "byte"))),
+        ("SHA-256", answer.sha256.clone()),
+        ("encrypted", answer.was_encrypted.then(|| "yes".to_owned())),
+        ("signed by", answer.signed_by.clone()),
+        ("reader", answer.reader.clone()),
+        ("its SHA-256", answer.reader_digest.clone()),
+        ("content", Some(if answer.is_kept { "kept" } else { "not kept" }.to_owned())),
+        ("state", Some(sentence.clone())),
+    ];
+    let mut lines: Vec<_> =
+        facts.into_iter().filter_map(|(label, value)| Some(format!("{label:12} {}", value?))).collect();
+    for part in parts {
+        let quoted = part.quoted.as_ref().map(|word| format!(" quotes “{}”", bounded(word, 200))).unwrap_or_default();
+        let job =
+            part.delivery_key.as_ref().zip(part.job).map(|(key, job)| format!(" It counts for {key} (job {job})."));
+        lines.push(format!("\nPart {}{quoted}: {}.", part.part, result_of_part(part)));
+        lines.push(format!("  {}{}", part_in_words(part), job.unwrap_or_default()));
+    }
+    if answer.needs_person {
+        let tenant = tenant.map(|tenant| format!(" --tenant '{tenant}'")).unwrap_or_default();
+        let (id, rest) = (answer.answer, format!("{tenant} --reason WHY --as YOU"));
+        lines.push(if answer.state == AnswerState::Unreadable {
+            let destination = answer.destination;
+            format!(
+                "\nNext: Fix the cause, then have it read again.\n  waybill answer fetch {destination}{tenant} --as YOU"
+            )
+        } else {
+            let part = if answer.untied_parts > 1 { " --part N" } else { "" };
+            format!(
+                "\nNext: Find out which job it is about, and tie it.\n  waybill answer tie {id} --job JOB{part}{rest}"
+            )
+        });
+        lines.push(format!("If nobody needs to act on it:\n  waybill answer dismiss {id}{rest}"));
+    }
+    lines.join("\n")
+}

@@ -1,0 +1,87 @@
+//! `waybill job answers`: what the partner has answered to a job, and which rows they have not accepted.
+
+use serde::Serialize;
+use waybill_api::requests::answers::{ListAnswersOfJob, ListRefusedRows};
+use waybill_api::requests::fields::{Limit, Page};
+use waybill_operations::answers::{AnswersOfJob, result_of_part, verdict_in_words};
+use waybill_operations::words::bounded;
+use waybill_operations::{OperationError, RefusalKind, command_line};
+use waybill_store::answers::read::RowVerdict;
+
+use crate::cli::arguments::{By, OneJob, UsageError};
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Answers {
+    #[command(flatten)]
+    target: OneJob,
+    /// The most rows to list, up to 500.
+    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=500))]
+    limit: u16,
+    /// Go on after an earlier page of rows, which has named this value.
+    #[arg(long)]
+    cursor: Option<String>,
+    #[command(flatten)]
+    by: By,
+}
+
+#[derive(Serialize)]
+struct Report {
+    #[serde(flatten)]
+    answered: AnswersOfJob,
+    /// Null if the answers name no such row, or if the caller may not see them.
+    rows: Option<Page<RowVerdict>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rows_not_shown: Option<String>,
+}
+
+impl Answers {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let Self { target, limit, cursor, by } = self;
+        let answered = backend.ask(&target.tenant, None, ListAnswersOfJob { job: target.job }).await?;
+        let mut report = Report { answered, rows: None, rows_not_shown: None };
+        if report.answered.standing.as_ref().is_some_and(|standing| standing.has_rows_to_list) {
+            let request = ListRefusedRows { job: report.answered.job.id.to_string(), limit: Limit(limit), cursor };
+            match backend.ask(&target.tenant, Some(&by), request).await {
+                Ok(rows) => report.rows = Some(rows),
+                Err(error) => report.rows_not_shown = Some(why_not_shown(error)?),
+            }
+        }
+        output.answer(&report, || report.in_words())?;
+        Ok(Ended::Done)
+    }
+}
+
+/// The answers are worth showing also to somebody who may not see the rows, or has given no name for the audit.
+fn why_not_shown(error: anyhow::Error) -> anyhow::Result<String> {
+    match (error.downcast_ref(), error.downcast_ref()) {
+        (Some(OperationError::Refused(refusal)), _) if refusal.kind == RefusalKind::Forbidden => {
+            Ok(command_line::message(&refusal.message))
+        }
+        (_, Some(UsageError(why))) => Ok(why.clone()),
+        _ => Err(error),
+    }
+}
+
+impl Report {
+    fn in_words(&self) -> String {
+        let mut paragraphs = vec![self.answered.sentence.clone()];
+        let answers = self.answered.answers.iter().map(|one| {
+            let (name, says) = (bounded(&one.answer_name, 200), result_of_part(one));
+            format!("{}  {name}: {says} (answer {})", one.fetched_at, one.answer)
+        });
+        paragraphs.extend(answers.reduce(|lines, line| lines + "\n" + &line));
+        if let Some(Page { items, next, .. }) = self.rows.as_ref().filter(|rows| !rows.items.is_empty()) {
+            let rows = items.iter().map(|row| {
+                let (subject, says) = verdict_in_words(row);
+                let reason = row.reason.as_ref().map(|reason| format!(": {}", bounded(reason, 400)));
+                format!("  {}  {says}{}", bounded(&subject, 400), reason.unwrap_or_default())
+            });
+            paragraphs.push(rows.fold("Not accepted:".to_owned(), |lines, line| lines + "\n" + &line));
+            paragraphs.extend(next.as_ref().map(|next| format!("There are more rows. Add --cursor {next}")));
+        }
+        paragraphs.extend(self.rows_not_shown.as_ref().map(|why| format!("The rows are not shown, because {why}.")));
+        paragraphs.join("\n\n")
+    }
+}

@@ -1,0 +1,113 @@
+//! What a person decides about an answer, and about the rows that it refuses.
+
+use serde::Deserialize;
+use sqlx::types::Json;
+use uuid::Uuid;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+
+/// A person's word that a part of an answer is about a job.
+#[derive(Debug)]
+pub struct Tie<'a> {
+    pub tenant: Uuid,
+    pub answer: Uuid,
+    /// Without it, the answer must have only one part that is not tied.
+    pub part: Option<i32>,
+    pub job: Uuid,
+    pub person: &'a str,
+    pub reason: &'a str,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+pub enum TieOutcome {
+    Tied,
+    NoSuchAnswer,
+    NoSuchJob,
+    NotRead,
+    NothingToTie,
+    SeveralParts,
+    OtherDestination,
+    /// The job's file cannot have been at the partner when the answer was seen.
+    NotSentBefore,
+}
+
+pub async fn tie(pool: &Pool, tie: &Tie<'_>) -> Result<TieOutcome, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::tie_answer
+           SELECT to_jsonb(tie_answer($1, $2, $3, $4, $5, $6)) AS "outcome!: Json<TieOutcome>""#,
+        tie.tenant,
+        tie.answer,
+        tie.part,
+        tie.job,
+        tie.person,
+        tie.reason
+    );
+    Ok(run!(pool, "tie_answer", query.fetch_one)?.0)
+}
+
+/// False if the answer did not need a person.
+pub async fn dismiss(pool: &Pool, tenant: Uuid, answer: Uuid, person: &str, reason: &str) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::dismiss_answer
+           SELECT dismiss_answer($1, $2, $3, $4) = 'Dismissed' AS "dismissed!""#,
+        tenant,
+        answer,
+        person,
+        reason
+    );
+    run!(pool, "dismiss_answer", query.fetch_one)
+}
+
+/// Makes a round at the destination's folder due. False if the destination has no reader.
+pub async fn request_round(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::request_answers
+           SELECT request_answers($1, $2) AS "requested!""#,
+        tenant,
+        destination
+    );
+    run!(pool, "request_answers", query.fetch_one)
+}
+
+/// What became of the refused rows of one file.
+#[derive(Debug, Deserialize)]
+pub struct RefusedRows {
+    pub outcome: ReleaseOutcome,
+    pub released: u64,
+    pub released_before: u64,
+    /// The partner has also accepted these.
+    pub disputed: u64,
+    /// The file has no rows with these keys on record.
+    pub not_on_record: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+pub enum ReleaseOutcome {
+    Released,
+    NothingToRelease,
+    WhollyRefused,
+    /// The partner has refused the whole file, and has also accepted some of it.
+    Disputed,
+    NotCompleted,
+}
+
+/// Lets the refused rows of a job leave again. Without a person and a reason, it only counts them.
+pub async fn release_refused_rows(
+    pool: &Pool,
+    tenant: Uuid,
+    job: Uuid,
+    decision: Option<(&str, &str)>,
+) -> Result<RefusedRows, StoreError> {
+    let (person, reason) = decision.unzip();
+    let query = sqlx::query_scalar!(
+        r#"-- store::release_refused_rows
+           SELECT to_jsonb(done) AS "done!: Json<RefusedRows>" FROM release_refused_rows($1, $2, $3, $4) AS done"#,
+        tenant,
+        job,
+        person,
+        reason
+    );
+    Ok(run!(pool, "release_refused_rows", query.fetch_one)?.0)
+}

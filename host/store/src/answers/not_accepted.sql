@@ -1,0 +1,20 @@
+-- store::rows_not_accepted
+WITH verdict AS MATERIALIZED (
+    SELECT job, one.part_id, one.number, one.is_disputed, one.row_digest FROM unnest($1::uuid[]) AS job, row_verdicts(job) AS one
+    UNION ALL
+    -- A word for the whole file that has no reason is in the list of the answers already.
+    SELECT job, (tied.part).id, NULL, false, NULL FROM unnest($1::uuid[]) AS job, parts_of_job(job) AS tied
+    WHERE (tied.part).file_result IN ('partly_accepted', 'refused') AND (tied.part).file_reason IS NOT NULL
+    ORDER BY 2, 3 NULLS FIRST OFFSET $2 LIMIT $3),
+released AS MATERIALIZED (
+    SELECT job, one.row_digest FROM unnest($1::uuid[]) AS job, refused_rows_on_record(job) AS one WHERE NOT one.is_current)
+SELECT jsonb_build_object(
+           'job', verdict.job, 'about', CASE said.is_group WHEN true THEN 'group' WHEN false THEN 'row' ELSE 'file' END, 'key', said.words,
+           'result', coalesce(said.result, part.file_result), 'code', coalesce(said.code, part.file_code),
+           'reason', CASE WHEN verdict.number IS NULL THEN part.file_reason ELSE said.reason END,
+           'is_disputed', verdict.is_disputed, 'is_released', released.job IS NOT NULL,
+           'answer', part.answer_id, 'answer_name', (SELECT name FROM answers WHERE id = part.answer_id)) AS "row!: Json<RowVerdict>"
+FROM verdict JOIN answer_parts AS part ON part.id = verdict.part_id
+LEFT JOIN answer_rows AS said ON said.part_id = verdict.part_id AND said.number = verdict.number
+LEFT JOIN released ON released.job = verdict.job AND released.row_digest = verdict.row_digest
+ORDER BY verdict.part_id, verdict.number NULLS FIRST

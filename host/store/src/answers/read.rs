@@ -1,0 +1,266 @@
+//! Answers as people see them. Only the API's login can read their parts and rows.
+
+use std::ops::RangeInclusive;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
+use uuid::Uuid;
+use waybill_rules::answers::AnswerResult;
+use waybill_rules::policy::Upload;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+use crate::database::timestamp::Timestamp;
+
+/// A file that was fetched from a partner.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Answer {
+    pub answer: Uuid,
+    pub destination: Uuid,
+    pub destination_name: String,
+    pub name: String,
+    /// When a host saw it in the partner's folder.
+    pub fetched_at: Timestamp,
+    /// The size and the checksum are those of the file as it was fetched. They are null if it could not be fetched.
+    pub bytes: Option<u64>,
+    pub sha256: Option<String>,
+    /// Its content can still be downloaded.
+    pub is_kept: bool,
+    pub state: AnswerState,
+    /// Why it is unreadable.
+    pub problem: Option<String>,
+    /// The name of the built-in reader, or of the component's file.
+    pub reader: Option<String>,
+    /// The SHA-256 of that reader.
+    pub reader_digest: Option<String>,
+    /// The key whose signature was verified.
+    pub signed_by: Option<String>,
+    pub was_encrypted: bool,
+    pub part_count: u64,
+    pub untied_parts: u64,
+    /// It is unreadable, or has a part that is tied to no job, and nobody has dismissed it.
+    pub needs_person: bool,
+    pub dismissed_by: Option<String>,
+    pub dismissed_because: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum AnswerState {
+    Reading,
+    Read,
+    /// The reader knows it as a message that is no answer, such as an account statement.
+    OtherKind,
+    Unreadable,
+}
+
+/// Which answers to list.
+#[derive(Debug, Clone, Copy)]
+pub struct Filter {
+    pub destination: Option<Uuid>,
+    pub needs_person: bool,
+    /// The last answer of the page before.
+    pub before: Option<Uuid>,
+}
+
+/// A tenant's answers, newest first.
+pub async fn list(pool: &Pool, tenant: Uuid, filter: Filter, most: u16) -> Result<Vec<Answer>, StoreError> {
+    // Each branch has an index of its own, and only one of them runs.
+    let query = sqlx::query_scalar!(
+        r#"-- store::list_answers
+           WITH page AS (SELECT coalesce((SELECT listed_at FROM answers WHERE tenant_id = $1 AND id = $4), 'infinity') AS until)
+           SELECT id AS "id!" FROM (
+               (SELECT id, listed_at FROM answers
+                WHERE NOT $3 AND $2::uuid IS NULL AND tenant_id = $1 AND (listed_at, id) < ((SELECT until FROM page), coalesce($4, $1))
+                ORDER BY listed_at DESC, id DESC LIMIT $5)
+               UNION ALL
+               (SELECT id, listed_at FROM answers
+                WHERE NOT $3 AND destination_id = $2 AND tenant_id = $1 AND (listed_at, id) < ((SELECT until FROM page), coalesce($4, $1))
+                ORDER BY listed_at DESC, id DESC LIMIT $5)
+               UNION ALL
+               SELECT id, listed_at FROM answers
+               WHERE $3 AND needs_person AND tenant_id = $1 AND coalesce(destination_id = $2, true)
+                 AND (listed_at, id) < ((SELECT until FROM page), coalesce($4, $1))) AS found
+           ORDER BY listed_at DESC, id DESC LIMIT $5"#,
+        tenant,
+        filter.destination,
+        filter.needs_person,
+        filter.before,
+        i64::from(most)
+    );
+    described(pool, &run!(pool, "list_answers", query.fetch_all)?).await
+}
+
+/// At most two of the tenant's answers whose ids lie in a range.
+pub async fn with_id_in(pool: &Pool, tenant: Uuid, ids: &RangeInclusive<Uuid>) -> Result<Vec<Answer>, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::answers_with_id_in
+         SELECT id FROM answers WHERE tenant_id = $1 AND id BETWEEN $2 AND $3 LIMIT 2",
+        tenant,
+        ids.start(),
+        ids.end()
+    );
+    described(pool, &run!(pool, "answers_with_id_in", query.fetch_all)?).await
+}
+
+async fn described(pool: &Pool, ids: &[Uuid]) -> Result<Vec<Answer>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::describe_answers
+           SELECT jsonb_build_object(
+                      'answer', id, 'destination', destination_id, 'destination_name', (SELECT name FROM destinations WHERE id = answer.destination_id),
+                      'name', name, 'fetched_at', listed_at, 'bytes', bytes, 'sha256', encode(sha256, 'hex'),
+                      'is_kept', EXISTS (SELECT FROM uploads WHERE id = answer.upload_id AND removed_at IS NULL),
+                      'state', coalesce(outcome, 'reading'), 'problem', problem, 'reader', reader, 'reader_digest', encode(reader_digest, 'hex'),
+                      'signed_by', signed_by, 'was_encrypted', was_encrypted, 'part_count', parts.count, 'untied_parts', parts.untied,
+                      'needs_person', needs_person, 'dismissed_by', dismissed_by, 'dismissed_because', dismissed_because) AS "answer!: Json<Answer>"
+           FROM answers AS answer,
+                LATERAL (SELECT count(*), count(*) FILTER (WHERE job_id IS NULL) AS untied FROM answer_parts WHERE answer_id = answer.id) AS parts
+           WHERE id = ANY ($1) ORDER BY listed_at DESC, id DESC"#,
+        ids
+    );
+    Ok(run!(pool, "describe_answers", query.fetch_all)?.into_iter().map(|Json(answer)| answer).collect())
+}
+
+/// The stored content of an answer. `None` if it could not be fetched.
+pub async fn content(pool: &Pool, answer: Uuid) -> Result<Option<Upload>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::content_of_answer
+           SELECT jsonb_build_object('id', stored.id, 'in_bucket', in_bucket, 'chunks', chunks, 'bytes', answer.bytes,
+                                     'sha256', encode(answer.sha256, 'hex'), 'removed', removed_at IS NOT NULL,
+                                     'removed_at', removed_at) AS "upload!: Json<Upload>"
+           FROM answers AS answer JOIN uploads AS stored ON stored.id = answer.upload_id WHERE answer.id = $1"#,
+        answer
+    );
+    Ok(run!(pool, "content_of_answer", query.fetch_optional)?.map(|Json(upload)| upload))
+}
+
+/// The findings of an answer that name the same delivery.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct AnswerPart {
+    pub answer: Uuid,
+    pub answer_name: String,
+    pub fetched_at: Timestamp,
+    /// Its place in the answer, from 1.
+    pub part: u32,
+    /// The word by which the partner names the delivery. Null if only rows do.
+    pub quoted: Option<String>,
+    /// What it says of the file as a whole, and the partner's word for that.
+    pub result: Option<AnswerResult>,
+    pub code: Option<String>,
+    /// How many rows or groups it names, and how many of those it refuses.
+    pub named_rows: u64,
+    pub refused_rows: u64,
+    /// The job that it is tied to.
+    pub job: Option<Uuid>,
+    pub delivery_key: Option<String>,
+    /// `key`, `name`, `stem`, `serial`, `reference`, `rows` or `person`.
+    pub tied_by: Option<String>,
+    /// The person who tied it, and that person's reason.
+    pub decided_by: Option<String>,
+    pub decided_because: Option<String>,
+    pub why_untied: Option<WhyUntied>,
+    /// The first ten jobs that it fits.
+    pub fitting_jobs: Vec<Uuid>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum WhyUntied {
+    FitsNone,
+    FitsSeveral,
+    NamesNothing,
+    /// The same refusal came before, and was not tied to this job then.
+    Repeated,
+}
+
+/// The parts of one answer, or those that are tied to some jobs. The untied come first, and the others by their time.
+pub async fn parts(pool: &Pool, answer: Option<Uuid>, jobs: &[Uuid], most: u16) -> Result<Vec<AnswerPart>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::answer_parts
+           SELECT jsonb_build_object(
+                      'answer', answer.id, 'answer_name', name, 'fetched_at', listed_at, 'part', number, 'quoted', quote, 'result', file_result,
+                      'code', file_code, 'named_rows', named_rows, 'refused_rows', refusals, 'job', job_id,
+                      'delivery_key', (SELECT delivery_key FROM export_jobs WHERE id = part.job_id), 'tied_by', tied_by, 'decided_by', decided_by,
+                      'decided_because', decided_because, 'why_untied', why_untied, 'fitting_jobs', fitting_jobs) AS "part!: Json<AnswerPart>"
+           FROM answer_parts AS part JOIN answers AS answer ON answer.id = part.answer_id
+           WHERE (answer_id = $1 OR job_id = ANY ($2)) AND outcome = 'read'
+           ORDER BY job_id IS NOT NULL, listed_at, answer.id, number LIMIT $3"#,
+        answer,
+        jobs,
+        i64::from(most)
+    );
+    Ok(run!(pool, "answer_parts", query.fetch_all)?.into_iter().map(|Json(part)| part).collect())
+}
+
+/// What the partner has said of a row, a group of rows or a whole file that it has not accepted.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct RowVerdict {
+    /// The job whose file it is in.
+    pub job: Uuid,
+    pub about: VerdictSubject,
+    /// The words by which the partner names the row or group. They are removed with the answer's content, and so is the reason.
+    pub key: Option<Vec<String>>,
+    pub result: AnswerResult,
+    /// The partner's word for the result.
+    pub code: String,
+    pub reason: Option<String>,
+    /// The partner has also accepted it, in the same answer or a later one.
+    pub is_disputed: bool,
+    /// It was released, or has left again.
+    pub is_released: bool,
+    pub answer: Uuid,
+    pub answer_name: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum VerdictSubject {
+    File,
+    Group,
+    Row,
+}
+
+/// What the answers have not accepted of these jobs, in the order in which they say it.
+pub async fn not_accepted(pool: &Pool, jobs: &[Uuid], skip: u32, most: u16) -> Result<Vec<RowVerdict>, StoreError> {
+    let query = sqlx::query_file_scalar!("src/answers/not_accepted.sql", jobs, i64::from(skip), i64::from(most));
+    Ok(run!(pool, "rows_not_accepted", query.fetch_all)?.into_iter().map(|Json(row)| row).collect())
+}
+
+/// What the partner has said of one row in one file.
+#[derive(Debug, Default, Deserialize)]
+pub struct VerdictOfRow {
+    /// `None` if the partner has not answered.
+    pub result: Option<AnswerResult>,
+    pub code: Option<String>,
+    pub reason: Option<String>,
+    pub is_disputed: bool,
+}
+
+pub async fn verdict_of_row(pool: &Pool, job: Uuid, digest: Uuid) -> Result<VerdictOfRow, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::verdict_of_row
+           SELECT to_jsonb(verdict) AS "verdict!: Json<VerdictOfRow>" FROM verdict_of_row($1, $2) AS verdict"#,
+        job,
+        digest
+    );
+    Ok(run!(pool, "verdict_of_row", query.fetch_one)?.0)
+}
+
+/// How the last round at a destination's folder went.
+#[derive(Debug, Default)]
+pub struct LastRound {
+    pub listed_at: Option<Timestamp>,
+    pub problem: Option<String>,
+}
+
+pub async fn last_round(pool: &Pool, destination: Uuid) -> Result<Option<LastRound>, StoreError> {
+    let query = sqlx::query_as!(
+        LastRound,
+        r#"-- store::last_answer_round
+           SELECT listed_at AS "listed_at: _", problem FROM answer_folders WHERE destination_id = $1"#,
+        destination
+    );
+    run!(pool, "last_answer_round", query.fetch_optional)
+}

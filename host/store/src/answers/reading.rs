@@ -1,0 +1,129 @@
+//! Records what a reader finds in a fetched answer. Nothing of a reading counts before [`finish`] has committed.
+
+use serde::Serialize;
+use uuid::Uuid;
+use waybill_rules::answers::{AnswerResult, AnswerRules, TieBy};
+use waybill_rules::job::facts::Sha256;
+use waybill_rules::policy::Upload;
+
+use super::fetching::Round;
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+use crate::database::storable;
+
+/// An answer that is to be read.
+pub struct UnreadAnswer {
+    pub id: Uuid,
+    pub name: String,
+    /// It is `None` if the file was too large to be fetched.
+    pub content: Option<Upload>,
+}
+
+/// Returns the answers that were never read to their end, oldest first. Unreadable ones are among them when a person
+/// has asked for the round, or when the rules have changed.
+pub async fn unread(pool: &Pool, round: Round, digest: &str) -> Result<Vec<UnreadAnswer>, StoreError> {
+    const ACT: &str = "unread_answers";
+    let query = sqlx::query!(
+        "-- store::unread_answers
+         SELECT id, name, describe_upload(upload_id) AS content FROM answers
+         WHERE destination_id = $1 AND (needs_person OR read_at IS NULL)
+           AND (read_at IS NULL OR (outcome = 'unreadable' AND ($2 OR rules ->> 'digest' <> $3)))
+         ORDER BY listed_at",
+        round.destination,
+        round.was_requested,
+        digest
+    );
+    let rows = run!(pool, ACT, query.fetch_all)?.into_iter();
+    rows.map(|row| {
+        let content = row.content.map(serde_json::from_value).transpose();
+        let content = content.map_err(|error| StoreError::unreadable(ACT, error))?;
+        Ok(UnreadAnswer { id: row.id, name: row.name, content })
+    })
+    .collect()
+}
+
+/// One reading of an answer. Once a later one has begun, it can write nothing.
+#[derive(Debug, Clone, Copy)]
+pub struct Reading {
+    answer: Uuid,
+    token: Uuid,
+}
+
+/// Returns `None` if another host has read the answer meanwhile.
+pub async fn begin(pool: &Pool, answer: Uuid, rules: &AnswerRules) -> Result<Option<Reading>, StoreError> {
+    const ACT: &str = "begin_reading";
+    let token = Uuid::new_v4();
+    let rules = serde_json::to_value(rules).map_err(|error| StoreError::unreadable(ACT, error))?;
+    let query = sqlx::query_scalar!(
+        r#"-- store::begin_reading
+           SELECT begin_reading($1, $2, $3) AS "begun!""#,
+        answer,
+        token,
+        rules
+    );
+    Ok(run!(pool, ACT, query.fetch_one)?.then_some(Reading { answer, token }))
+}
+
+/// A finding in the form that `add_findings` takes.
+#[derive(Debug, Serialize)]
+pub struct RecordedFinding {
+    /// Its place in the answer.
+    pub number: i32,
+    /// The word that names the delivery.
+    pub quote: Option<String>,
+    /// What that word is, if it comes from the answer's name.
+    pub quoted_as: Option<TieBy>,
+    /// `file`, `row` or `group`.
+    pub subject: &'static str,
+    /// The digest of what names the row or the group.
+    pub digest: Option<Uuid>,
+    pub words: Option<Vec<String>>,
+    pub result: AnswerResult,
+    pub code: String,
+    pub reason: Option<String>,
+}
+
+/// Adds findings with consecutive numbers, and ties them. False if another reading has begun.
+pub async fn add_findings(pool: &Pool, reading: Reading, findings: &[RecordedFinding]) -> Result<bool, StoreError> {
+    const ACT: &str = "add_findings";
+    let findings = serde_json::to_string(findings).map_err(|error| StoreError::unreadable(ACT, error))?;
+    let query = sqlx::query_scalar!(
+        r#"-- store::add_findings
+           SELECT add_findings($1, $2, $3::text::jsonb) AS "added!""#,
+        reading.answer,
+        reading.token,
+        findings
+    );
+    run!(pool, ACT, query.fetch_one)
+}
+
+/// How a reading has ended.
+#[derive(Debug, Clone)]
+pub enum ReadingEnd {
+    Read { is_answer: bool, reader_digest: Sha256, signed_by: Option<String>, was_encrypted: bool },
+    Unreadable { why: String },
+}
+
+/// Lets the findings count, or discards them if the file is unreadable or no answer. False if another reading has begun.
+pub async fn finish(pool: &Pool, reading: Reading, end: &ReadingEnd) -> Result<bool, StoreError> {
+    let (outcome, why, digest, signer, was_encrypted) = match end {
+        ReadingEnd::Read { is_answer, reader_digest, signed_by, was_encrypted } => {
+            let outcome = if *is_answer { "read" } else { "other_kind" };
+            (outcome, None, Some(reader_digest.0.as_slice()), signed_by.as_deref(), *was_encrypted)
+        }
+        ReadingEnd::Unreadable { why } => ("unreadable", Some(storable::text(why)), None, None, false),
+    };
+    let query = sqlx::query_scalar!(
+        r#"-- store::finish_reading
+           SELECT finish_reading($1, $2, $3, $4, $5, $6, $7) AS "finished!""#,
+        reading.answer,
+        reading.token,
+        outcome,
+        why,
+        digest,
+        signer,
+        was_encrypted
+    );
+    run!(pool, "finish_reading", query.fetch_one)
+}

@@ -1,0 +1,28 @@
+//! What the answers add up to for one job, as far as a look needs it.
+
+use uuid::Uuid;
+use waybill_rules::answers::AnswerResult;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct JobStanding {
+    pub result: AnswerResult,
+    /// The name of the latest answer that changed the standing.
+    pub answer_name: String,
+}
+
+/// Returns `None` while no answer is tied to the job.
+pub async fn standing_of_job(pool: &Pool, job: Uuid) -> Result<Option<JobStanding>, StoreError> {
+    const ACT: &str = "standing_of_job";
+    let query = sqlx::query!(
+        "-- store::standing_of_job
+         SELECT result, name FROM job_answers JOIN answers ON answers.id = answer_id WHERE job_id = $1",
+        job
+    );
+    let Some(row) = run!(pool, ACT, query.fetch_optional)? else { return Ok(None) };
+    let result = serde_json::from_value(row.result.into()).map_err(|error| StoreError::unreadable(ACT, error))?;
+    Ok(Some(JobStanding { result, answer_name: row.name }))
+}

@@ -1,0 +1,31 @@
+-- store::standings
+WITH asked AS MATERIALIZED (
+    SELECT job.id, coalesce(job.replaces_job_id, job.id) AS original, (rules #>> '{answers,period_seconds}')::bigint AS period_seconds,
+           coalesce(folder.began_at, statement_timestamp()) AS fetched_since
+    FROM export_jobs AS job JOIN destinations ON destinations.id = job.destination_id
+    LEFT JOIN answer_folders AS folder ON folder.destination_id = job.destination_id
+    WHERE job.id = ANY ($1) AND (rules ? 'answers' OR folder.destination_id IS NOT NULL))
+SELECT jsonb_build_object('asked', asked.id, 'job', job.id, 'standing', jsonb_strip_nulls(jsonb_build_object(
+           'result', said.result, 'rows', job.row_count, 'accepted_rows', said.accepted_rows, 'refused_rows', said.refused_rows,
+           'refused_groups', said.refused_groups, 'released_rows', refused.released,
+           'has_rows_to_release', refused.releasable > 0 AND NOT said.is_disputed,
+           'has_rows_to_list', said.result IN ('partly_accepted', 'refused') OR said.pending_rows > 0,
+           'is_disputed', said.is_disputed OR refused.disputed > 0,
+           'needs_person', CASE WHEN said.result = 'partly_accepted' THEN has_open_refusals(job.id) END,
+           'answer', (SELECT name FROM answers WHERE id = said.answer_id), 'answered_at', said.answered_at,
+           'awaited_until', awaited.until, 'period_seconds', asked.period_seconds,
+           'is_overdue', awaited.until < statement_timestamp()))) AS "file!: Json<FileStanding>"
+FROM asked
+CROSS JOIN LATERAL (SELECT asked.id
+                    UNION ALL
+                    SELECT (file.job).id FROM jobs_of_set(asked.original) AS file
+                    WHERE EXISTS (SELECT FROM export_jobs WHERE member_of = asked.original)
+                      AND coalesce((file.job).replaces_job_id, (file.job).id) <> asked.original) AS file (id)
+JOIN export_jobs AS job ON job.id = file.id
+LEFT JOIN job_answers AS said ON said.job_id = job.id
+LEFT JOIN LATERAL count_refused_rows(CASE WHEN said.result = 'partly_accepted' AND said.refused_rows > 0 THEN job.id END) AS refused ON true
+-- No answer is awaited for a file whose period had ended before its destination got a reader.
+LEFT JOIN LATERAL (SELECT until FROM (SELECT job.delivery_authorized_at + make_interval(secs => asked.period_seconds)) AS period (until)
+                   WHERE coalesce(said.result, 'received') = 'received' AND job.status IN ('Completed', 'OutcomeUnknown')
+                     AND job.purged_at IS NULL AND until > asked.fetched_since) AS awaited ON true
+WHERE said.job_id IS NOT NULL OR awaited.until IS NOT NULL

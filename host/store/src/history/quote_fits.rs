@@ -1,0 +1,30 @@
+//! Finds out which deliveries the words in a partner's acknowledgment fit.
+
+use std::collections::BTreeSet;
+
+use uuid::Uuid;
+use waybill_rules::job::quotes::{Fit, Fits, Quote};
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+
+/// `job` must have passed cutoff 2.
+pub async fn quote_fits(pool: &Pool, job: Uuid, quotes: &BTreeSet<Quote>) -> Result<Fits, StoreError> {
+    let (kinds, words): (Vec<String>, Vec<String>) =
+        quotes.iter().map(|quote| (quote.kind.to_owned(), quote.word.clone())).unzip();
+    let query = sqlx::query_file!("src/history/quote_fits.sql", job, &kinds, &words);
+    // There is one row for each word, in their order.
+    let rows = run!(pool, "quote_fits", query.fetch_all)?;
+    let fits = quotes.iter().zip(rows).filter_map(|(quote, row)| {
+        let fit = match (row.is_own, row.is_anothers) {
+            (true, false) => Fit::Only,
+            (true, true) if row.has_arrived => Fit::Several,
+            (false, _) if row.is_of_the_key => Fit::SameKey,
+            (_, true) => Fit::Another,
+            (false, false) => return None,
+        };
+        Some((quote.clone(), fit))
+    });
+    Ok(fits.collect())
+}

@@ -1,0 +1,31 @@
+//! The partner's answers, from its folder to the standing of a job and its rows.
+
+mod fetching;
+mod sepa;
+mod told;
+mod tying;
+
+use waybill_tests::SftpPartner;
+
+const MANIFEST: &str = "partners/acme/partner.toml";
+
+/// The settings for answers with the header `file,row,result,reason`.
+const BY_FILE: &str =
+    "delivery_column = 'file'\nrow_columns = 'row'\nresult_column = 'result'\nreason_columns = 'reason'";
+
+/// Gives acme a reader for the files in its folder `out`. `keys` are those of `[answers]` beside the period.
+fn read_answers(acme: &SftpPartner, keys: &str, options: &str) -> anyhow::Result<()> {
+    acme.server.make_directory("/out")?;
+    // Otherwise `status` and `doctor` always report that the tests' database runs without fsync.
+    acme.ok("waybill doctor acknowledge database_settings --for 1d --reason tests");
+    let table = format!("[answers]\nperiod_seconds = 600\nevery_seconds = 1\n{keys}\n[answers.options]\n{options}\n");
+    Ok(std::fs::write(acme.path(MANIFEST), format!("{}\n{table}", acme.read(MANIFEST)?))?)
+}
+
+/// The partner writes an answer, and the host has read it when this returns its id.
+async fn answer(acme: &SftpPartner, name: &str, content: impl Into<Vec<u8>>) -> anyhow::Result<String> {
+    acme.server.put(&format!("/out/{name}"), content)?;
+    let read =
+        format!("psql $DB -Atc \"SELECT 'read', id FROM answers WHERE name = 'out/{name}' AND read_at IS NOT NULL\"");
+    Ok(acme.until(&read, "read|").await?.stdout.trim().trim_start_matches("read|").to_owned())
+}

@@ -1,0 +1,66 @@
+//! Payments with the template of the SEPA example, and a bank that refuses two of them in an encrypted report.
+
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{ApiHost, SftpPartner, repository};
+
+use super::{MANIFEST, answer, read_answers};
+use crate::files::openpgp::gpg;
+use crate::rows::sql;
+
+const DESTINATIONS: &str = "partners/acme/destinations.toml";
+
+const REPORT: &str = r#"<Document xmlns="urn:iso:std:iso:20022:tech:xsd:pain.002.001.10"><CstmrPmtStsRpt>
+<OrgnlGrpInfAndSts><OrgnlMsgId>ALDER-000001</OrgnlMsgId><GrpSts>PART</GrpSts></OrgnlGrpInfAndSts>
+<OrgnlPmtInfAndSts><OrgnlPmtInfId>ALDER-000001-1</OrgnlPmtInfId>
+<TxInfAndSts><OrgnlEndToEndId>R-7</OrgnlEndToEndId><TxSts>RJCT</TxSts>
+<StsRsnInf><Rsn><Cd>AC04</Cd></Rsn><AddtlInf>Closed &amp; &lt;b&gt;gone</AddtlInf></StsRsnInf></TxInfAndSts>
+<TxInfAndSts><OrgnlEndToEndId>R-1999</OrgnlEndToEndId><TxSts>RJCT</TxSts><StsRsnInf><Rsn><Cd>AC06</Cd></Rsn></StsRsnInf></TxInfAndSts>
+</OrgnlPmtInfAndSts></CstmrPmtStsRpt></Document>"#;
+
+async fn bank() -> anyhow::Result<SftpPartner> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    sql(
+        &acme,
+        "CREATE SCHEMA source; CREATE TABLE source.payments AS SELECT 'R-' || n AS id, 'Supplier ' || n AS name, \
+         'DE89370400440532013000'::text AS iban, 12.50 AS amount, 'Invoice'::text AS purpose FROM generate_series(1, 2000) AS n",
+    );
+    acme.set_query("SELECT * FROM source.payments ORDER BY id");
+    acme.edit(DESTINATIONS, "all_rows = true", "all_rows = true\nrow_key = ['id']\nsend = 'once'");
+    acme.edit(DESTINATIONS, "[[destination]]", "[[destination]]\ndecryption_key_file = '../../our.key'");
+    acme.rule("acme", "serial = { first = 1 }");
+    std::fs::copy(repository().join("plugins/bundles/sepa/pain.001.xml.j2"), acme.path("partners/acme/pain.j2"))?;
+    acme.edit(MANIFEST, "builtin = \"csv\"", "builtin = 'template'");
+    acme.edit(MANIFEST, "[options]", "[files]\ntemplate = 'pain.j2'\n[options]\nformat = 'xml'");
+    gpg(
+        &acme,
+        "key bank ed25519 sign never; gpg -a --export bank >partners/acme/bank.asc
+        key alder future-default default never; gpg -a --export-secret-keys alder >our.key",
+    );
+    read_answers(&acme, "builtin = 'pain002'\nname = 'out/*.pgp'\nsigned_by = 'bank.asc'", "")?;
+    Ok(acme)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn of_two_thousand_payments_exactly_the_two_refused_ones_leave_again() -> anyhow::Result<()> {
+    let acme = ApiHost::of(bank().await?, "").await?;
+    acme.delivered("monday").await?;
+    std::fs::write(acme.path("report"), REPORT)?;
+    gpg(&acme, "gpg -o forged -r alder -e report; gpg -o genuine -u bank -r alder -se report");
+
+    answer(&acme, "forged.pgp", std::fs::read(acme.path("forged"))?).await?;
+    acme.ok("waybill job explain monday").omits(&["1,998"]);
+    answer(&acme, "genuine.pgp", std::fs::read(acme.path("genuine"))?).await?;
+    acme.admin.get("/").is(200, &["1,998 of 2,000 accepted"]);
+    acme.admin.get("/jobs/monday").is(200, &["1,998 of 2,000 accepted"]);
+    acme.run("waybill job answers monday").says(0, &["R-7", "AC04", "Closed & <b>gone", "R-1999", "AC06"]);
+    acme.until(&format!("{} waybill job explain monday", acme.admin.environment()), "--refused").await?;
+    acme.until("psql $DB -Atc 'SELECT detail FROM events'", "1,998 of 2,000 accepted").await?;
+
+    sql(&acme, "UPDATE source.payments SET iban = 'DE02120300000000202051' WHERE id IN ('R-7', 'R-1999')");
+    acme.ok("waybill row release --job monday --refused --reason 'new accounts'");
+    acme.delivered("tuesday").await?;
+    let file = String::from_utf8(acme.server.read("/tuesday.csv").unwrap())?;
+    let ids: Vec<_> = file.split("<EndToEndId>").skip(1).filter_map(|rest| rest.split('<').next()).collect();
+    assert_eq!((ids, file.matches("DE02120300000000202051").count()), (vec!["R-1999", "R-7"], 2));
+    Ok(())
+}

@@ -1,0 +1,97 @@
+//! Which job an answer is about, and what several answers add up to.
+
+use waybill_tests::sftp_partner::{DECIDED, KEEPS};
+
+use super::{BY_FILE, answer, read_answers};
+use crate::rows::{add, ids, payments};
+
+const CSV: &str = "builtin = 'csv'\nname = 'out/*.csv'";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn answers_add_up_over_time_and_only_refused_rows_leave_again() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "serial = { first = 17 }").await?;
+    add(&acme, 3);
+    add(&acme, 4);
+    read_answers(&acme, CSV, BY_FILE)?;
+    let _host = acme.host().await?;
+    acme.delivered("pay").await?;
+
+    // Each answer quotes the file in another way.
+    answer(&acme, "1.csv", "file,row,result,reason\npay.csv,1,ok,\npay.csv,2,ok,\npay.csv,3,pending,\n").await?;
+    acme.ok("waybill job explain pay").omits(&["accepted it"]);
+    answer(&acme, "2.csv", "file,row,result,reason\n0017,3,rejected,closed account\n0017,4,ok,\n").await?;
+    acme.run("waybill job explain pay").says(0, &["3 of 4 accepted"]).omits(&[
+        "job replace",
+        "job resend",
+        "job correct",
+    ]);
+    acme.run("waybill job answers pay").says(0, &["closed account"]);
+    acme.run("waybill status").says(4, &["pay"]);
+    acme.run(&format!("waybill job correct pay --from completed --to failed {DECIDED}")).says(4, &["row release"]);
+
+    acme.ok("waybill row release --job pay --refused --reason mended").says(0, &["1 row"]);
+    acme.delivered("again").await?;
+    assert_eq!(ids(&acme, "again"), [3]);
+    acme.until("waybill status; echo ended with $?", "ended with 0").await?;
+
+    // A later refusal counts, and the old one does not release its row a second time.
+    answer(&acme, "3.csv", "file,row,result,reason\npay,2,rejected,returned\n").await?;
+    acme.run("waybill job explain pay").says(0, &["2 of 4 accepted"]);
+    acme.ok("waybill row release --job pay --refused --reason mended");
+    acme.delivered("third").await?;
+    assert_eq!(ids(&acme, "third"), [2]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_answer_that_fits_no_job_or_several_waits_for_a_person() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "all", "serial = { first = 1 }").await?;
+    read_answers(&acme, CSV, "delivery_column = 'file'\nresult_column = 'result'")?;
+    let _host = acme.host().await?;
+    // It was there before the job, so it cannot be about it.
+    acme.server.put("/out/old.csv", "file,result\n2,rejected\n")?;
+    acme.ok("waybill answer fetch acme");
+    let old = acme.until("waybill answer list --needs-person", "out/old.csv").await?;
+    old.omits(&["both.csv"]);
+    acme.delivered("2").await?;
+    acme.delivered("b").await?;
+
+    // This is the key of one job, and the serial number of the other.
+    let both = answer(&acme, "both.csv", "file,result\n2,rejected\n").await?;
+    acme.run("waybill doctor").says(4, &["out/both.csv"]);
+    for key in ["2", "b"] {
+        acme.ok(&format!("waybill job explain {key}")).omits(&["refused", "ALERT"]);
+    }
+    acme.ok(&format!("waybill answer tie {both} --job b --reason 'they quote numbers'"));
+    acme.tells("b", "refused").await?;
+    acme.until("waybill status", "refused").await?;
+    acme.ok("waybill job explain 2").omits(&["refused"]);
+
+    // The replacement is not refused by a copy of the old answer.
+    acme.server.collect("/b.csv");
+    acme.ok(&format!("waybill job correct b --from completed --to failed {DECIDED}"));
+    let replacement = acme.replace("b", "--file-removed");
+    acme.becomes(&replacement, "Completed").await?;
+    answer(&acme, "new.csv", "file,result\nb.csv,ok\n").await?;
+    acme.tells(&replacement, "accepted").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn rows_tie_an_answer_and_settle_an_unknown_outcome() -> anyhow::Result<()> {
+    let acme = payments(&[], "once", "").await?;
+    read_answers(&acme, CSV, "row_columns = 'row'\nresult_column = 'result'")?;
+    let _host = acme.host().await?;
+    acme.delivered("first").await?;
+    add(&acme, 3);
+    acme.collects("taken.csv");
+    let taken = acme.create("taken");
+    acme.becomes(&taken, "OutcomeUnknown").await?;
+
+    answer(&acme, "day.csv", "row;result\r\n1;OK\r\n2;REJECTED\r\n3;OK\r\n99;REJECTED\r\n").await?;
+    acme.becomes(&taken, "Completed").await?;
+    acme.run("waybill job explain first").says(0, &["1 of 2 accepted"]);
+    acme.run("waybill row find 2").says(0, &["refused"]);
+    acme.run("waybill answer list --needs-person").says(0, &["out/day.csv"]);
+    assert_eq!(acme.publishes("taken"), 1);
+    Ok(())
+}

@@ -1,0 +1,176 @@
+//! Readers of answers as their authors meet them: created, built, tested on samples, and refused with advice.
+
+use std::fmt::Write as _;
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Output, Stdio};
+
+use anyhow::Context as _;
+use waybill_tests::BundleDirectory;
+
+const MANIFEST: &str = "partner = 'acme'
+revision = 1
+builder.builtin = 'csv'
+destination.builtin = 'sftp'
+names.final = 'in/{key}.csv'
+options.name = 'in/{key}.csv'
+[answers]
+builtin = 'csv'
+name = 'out/*'
+period_seconds = 60
+accepted = ['ok']
+refused = ['no']
+[answers.options]
+row_columns = 'id'
+result_column = 'result'
+reason_columns = 'why'
+";
+
+const DESTINATIONS: &str = "[[destination]]
+id = '018f0000-0000-7000-8000-000000000001'
+name = 'acme'
+tenant = '018f0000-0000-7000-8000-000000000002'
+path = '/srv/acme'
+[destination.queries.rows]
+sql = 'SELECT :tenant AS id'
+url_env = 'ROWS'
+row_key = ['id']
+send = 'all'
+";
+
+/// Checks the exit code and the words of a command, whose lines may be broken anywhere.
+#[track_caller]
+fn says(output: &Output, code: i32, words: &[&str]) {
+    let said = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes)).join(" ");
+    let joined = said.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(output.status.code() == Some(code) && words.iter().all(|word| joined.contains(word)), "{words:?}: {said}");
+}
+
+fn with_a_built_in_reader() -> anyhow::Result<BundleDirectory> {
+    let bundle = BundleDirectory::empty()?;
+    std::fs::create_dir_all(bundle.path().join("tests/answers"))?;
+    bundle.write("partner.toml", MANIFEST)?;
+    Ok(bundle)
+}
+
+#[test]
+fn a_new_reader_builds_and_passes_and_a_careless_one_fails() -> anyhow::Result<()> {
+    let bundle = BundleDirectory::empty()?;
+    says(&bundle.author("new", &["--language", "rust", "--part", "answers"])?, 0, &["Created"]);
+    // These lines let one build stand for a reader that crashes, and for one that guesses when a file is cut off.
+    let careless = r#"
+        assert!(answer.name() != "outbox/crash.txt" || answer.size() > 0, "no first line");
+        if answer.name() == "outbox/guess.txt" && let Some(line) = answer.next_line()? {
+            findings.report(Finding::row([&line], &line.slice(0..2)))?;
+            return Ok(FileKind::Answer);
+        }
+        while let Some(line)"#;
+    let source = String::from_utf8(bundle.read("answers/src/lib.rs")?)?;
+    bundle.write("answers/src/lib.rs", &source.replacen("while let Some(line)", careless, 1))?;
+    says(&bundle.author("build", &[])?, 0, &["Built: answers.wasm"]);
+    let tie = "\"K-1001\" is the key of inbox/contacts-20260302-K-1001.csv in the case contacts";
+    says(&bundle.test(&["--fault", "plain"])?, 0, &[tie, "findings, cut off", "passed, 2 cases"]);
+    std::fs::copy(bundle.path().join("destinations.example.toml"), bundle.path().join("destinations.toml"))?;
+    let operators = String::from_utf8(bundle.read("destinations.toml")?)?;
+    let fingerprint = "replace this with the fingerprint that the partner confirmed";
+    bundle.write("destinations.toml", &operators.replace(fingerprint, &"A".repeat(43)))?;
+    says(&bundle.author("inspect", &[])?, 0, &["answers answers.wasm", "findings@0.4.0", "fetches outbox/*.txt"]);
+
+    bundle.write("tests/answers/crash.txt", "K-9|1|MAYBE|\nEND\n")?;
+    bundle.write("tests/answers/guess.txt", "OK-1234567890123\n")?;
+    bundle.write("tests/answers/result.txt", "K-9|1|OK|\nEND\n")?;
+    let failures = ["no first line", "which the whole file does not say", "\"K-9\" names no delivery of a case"];
+    says(&bundle.test(&["--fault", "plain", "--bless"])?, 4, &failures);
+    let unknown = String::from_utf8(bundle.read("tests/answers/crash.txt.findings")?)?;
+    assert!(unknown.starts_with("unreadable: the result \"MAYBE\" at byte 6 has no known meaning"), "{unknown}");
+    Ok(())
+}
+
+#[test]
+fn samples_are_unpacked_and_decoded_within_their_limit() -> anyhow::Result<()> {
+    let bundle = with_a_built_in_reader()?;
+    bundle.write("partner.toml", &MANIFEST.replace("period_", "unpack = 'gzip'\nmost_mib = 1\nperiod_"))?;
+    let (mut long, mut expected) = ("id,result,why\n".to_owned(), String::new());
+    for id in 0..20_000 {
+        writeln!(long, "{id},No,\"say \"\"{id}\"\"\"")?;
+        writeln!(expected, "row \"{id}\" is refused (No): say \"{id}\"")?;
+    }
+    let folder = bundle.path().join("tests/answers");
+    bundle.write("tests/answers/long", &long)?;
+    bundle.write("tests/answers/bomb", &long.repeat(3))?;
+    assert!(Command::new("gzip").args(["long", "bomb"]).current_dir(&folder).status()?.success());
+    let wide: Vec<u8> = "\u{feff}id,result,why\nÄ,OK,€\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(folder.join("wide"), wide)?;
+    bundle.write("tests/answers/bomb.gz.findings", "")?;
+    bundle.write("tests/answers/long.gz.findings", &expected)?;
+    bundle.write("tests/answers/wide.findings", "row \"Ä\" is accepted (OK): €\n")?;
+    says(&bundle.test(&[])?, 4, &["answers/bomb.gz: findings", "it has more than 1 MiB", "FAIL 1 checks"]);
+    says(&bundle.test(&["--only", "answers/bomb.gz", "--bless"])?, 0, &["was rewritten"]);
+    Ok(())
+}
+
+#[test]
+fn watching_repeats_the_test_after_a_change() -> anyhow::Result<()> {
+    let bundle = with_a_built_in_reader()?;
+    bundle.write("tests/answers/one", "id,result,why\n1,OK,\n")?;
+    let mut command = bundle.authors("test", &["--watch"]);
+    let (reader, writer) = std::io::pipe()?;
+    let mut watching = command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).spawn()?;
+    drop(command);
+    let mut lines = BufReader::new(reader).lines().map_while(Result::ok);
+    let mut run = || lines.by_ref().take_while(|line| !line.contains("waiting for a change")).collect::<String>();
+    let first = run();
+    let second = bundle.write("tests/answers/one.findings", "row \"1\" is accepted (OK)\n").map(|()| run());
+    watching.kill().and_then(|()| watching.wait()).context("the watcher did not end")?;
+    let second = second?;
+    assert!(first.contains("FAILED") && second.contains("passed, 1 case"), "{first}\n{second}");
+    Ok(())
+}
+
+#[test]
+fn what_cannot_work_is_refused_with_its_line_and_advice() -> anyhow::Result<()> {
+    let bundle = with_a_built_in_reader()?;
+    bundle.write("bank.asc", "no key")?;
+    says(&bundle.author("inspect", &[])?, 0, &["answers builtin:csv"]);
+    let with = |line: &str| MANIFEST.replace("period_", &format!("{line}\nperiod_"));
+    for (manifest, words) in [
+        (
+            MANIFEST.replace("out/*", "in/{final.stem}.CSV"),
+            "line 9: the answers' name in/{final.stem}.CSV also matches our final",
+        ),
+        (MANIFEST.replace("out/*", "*.part"), "also matches our temporary name"),
+        (
+            with("tie_by = ['name']").replace("out/*", "out/{key}"),
+            "line 10: the answers' name quotes the delivery's key",
+        ),
+        (with("received = ['OK']"), "line 12: the word \"ok\" is under both `received` and `accepted`"),
+        (MANIFEST.replace("'ok'", "'*'"), "list the words one by one"),
+        (with("most_mib = 4097"), "it must be from 1 to 4096"),
+        (with("signed_by = 'bank.asc'"), "line 10: `signed_by`: there is no key"),
+        (
+            MANIFEST.replace("['ok']", "[]").replace("['no']", "[]"),
+            "line 7: the reader knows none of the partner's words",
+        ),
+        (
+            MANIFEST.replace("row_columns", "row_column"),
+            "line 14: the reader has no setting \"row_column\"; did you mean",
+        ),
+        (format!("{MANIFEST}delimiter = ';;'"), "line 17: for the reader, the setting \"delimiter\""),
+        (format!("options.delimiter = ';;'\n{MANIFEST}"), "line 1: the setting \"delimiter\""),
+    ] {
+        bundle.write("partner.toml", &manifest)?;
+        says(&bundle.author("inspect", &[])?, 4, &[words]);
+    }
+    let second =
+        "[destination.queries.more]\nsql = 'SELECT :tenant AS id'\nurl_env = 'ROWS'\nrow_key = ['id']\nsend = 'all'";
+    for (line, destinations, words) in [
+        ("tie_by = ['serial']", DESTINATIONS.to_owned(), "this destination has none"),
+        ("tie_by = ['rows']", DESTINATIONS.replace("row_key = ['id']\nsend = 'all'", ""), "no query has a `row_key`"),
+        ("query = 'other'", DESTINATIONS.to_owned(), "has no such query with a `row_key`"),
+        ("", format!("{DESTINATIONS}{second}"), "several queries have a `row_key` (more, rows)"),
+    ] {
+        bundle.write("partner.toml", &with(line))?;
+        bundle.write("destinations.toml", &destinations)?;
+        says(&bundle.author("inspect", &[])?, 4, &[words]);
+    }
+    Ok(())
+}

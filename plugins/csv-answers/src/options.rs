@@ -1,0 +1,97 @@
+//! The settings. A column is named by its header, in any case, or by its number, from 1.
+//!
+//! | setting | meaning | default |
+//! | --- | --- | --- |
+//! | `row_columns` | the columns with the row's key, in the order of `row_key` and separated by commas | each line is about a whole file |
+//! | `result_column` | the column with the partner's word for the result | the file lists only refused rows |
+//! | `reason_columns` | the columns that say why, separated by commas | none |
+//! | `delivery_column` | the column that names our file | the answer's name or the row's key does that |
+//! | `header` | `yes` or `no`: the first line has the headers | `yes` |
+//! | `delimiter` | one ASCII character, or `tab` | the most frequent of comma, semicolon, tab and vertical bar in the first line |
+//! | `skip_lines` | the number of lines before the table, without blank ones | `0` |
+//! | `ends_with_line_break` | `yes` or `no`: a file whose last line has no line break is cut off | `no` |
+
+use waybill_guest::answers::{Meaning, Settings, Verdict};
+use waybill_guest::{Declaration, Failure};
+
+pub struct Options {
+    pub row_columns: Vec<String>,
+    pub result_column: Option<String>,
+    pub reason_columns: Vec<String>,
+    pub delivery_column: Option<String>,
+    pub header: bool,
+    pub delimiter: Option<u8>,
+    pub skip_lines: u32,
+    pub ends_with_line_break: bool,
+}
+
+impl Options {
+    pub fn declared() -> Vec<Declaration> {
+        let texts = ["row_columns", "result_column", "reason_columns", "delivery_column", "delimiter"];
+        let mut all = Vec::from(texts.map(Declaration::text));
+        all.extend(["header", "ends_with_line_break"].map(Declaration::flag));
+        all.push(Declaration::number("skip_lines"));
+        all
+    }
+
+    pub fn read(settings: &Settings) -> Result<Self, Failure> {
+        let header = settings.yes_or_no("header", true)?;
+        let columns = |setting: &str, separators: &[char]| {
+            let names =
+                settings.setting_or(setting, "").split(separators).map(str::trim).filter(|name| !name.is_empty());
+            let names: Vec<String> = names.map(str::to_owned).collect();
+            match names.iter().find(|name| !header && column_index(name).is_none()) {
+                Some(name) => Err(Failure::Invalid(format!(
+                    "the setting {setting:?} has {name:?}, but the file has no header: write the column's number, from 1"
+                ))),
+                None => Ok(names),
+            }
+        };
+        let options = Self {
+            row_columns: columns("row_columns", &[',', '\n'])?,
+            result_column: columns("result_column", &[])?.pop(),
+            reason_columns: columns("reason_columns", &[',', '\n'])?,
+            delivery_column: columns("delivery_column", &[])?.pop(),
+            header,
+            delimiter: settings.setting("delimiter").map(delimiter).transpose()?,
+            skip_lines: settings.parsed("skip_lines")?.unwrap_or(0),
+            ends_with_line_break: settings.yes_or_no("ends_with_line_break", false)?,
+        };
+        if options.result_column.is_none() && (options.row_columns.is_empty() || !header) {
+            return Err(Failure::Invalid(
+                "the setting \"result_column\" is missing: set it under [answers.options]. Only a list of refused rows, with a \
+                 header and with `row_columns`, can do without"
+                    .to_owned(),
+            ));
+        }
+        Ok(options)
+    }
+
+    /// Without a result column, a header stands for the result, and only the bundle may say what it means.
+    pub fn meanings(&self) -> Vec<Meaning> {
+        if self.result_column.is_none() {
+            return Vec::new();
+        }
+        Meaning::list(&[
+            (Verdict::Received, &["received", "pending", "queued"]),
+            (Verdict::Accepted, &["ok", "accepted", "success"]),
+            (Verdict::PartlyAccepted, &["partial", "partly accepted", "partially accepted"]),
+            (Verdict::Refused, &["rejected", "refused", "declined", "error", "failed", "invalid"]),
+        ])
+    }
+}
+
+/// The index of a column that is named by its number.
+pub fn column_index(name: &str) -> Option<usize> {
+    name.parse::<usize>().ok()?.checked_sub(1)
+}
+
+fn delimiter(value: &str) -> Result<u8, Failure> {
+    match value.as_bytes() {
+        _ if value.eq_ignore_ascii_case("tab") => Ok(b'\t'),
+        [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
+        _ => Err(Failure::Invalid(format!(
+            "the setting \"delimiter\" is {value:?}: use one ASCII character other than a quote, or `tab`"
+        ))),
+    }
+}

@@ -1,0 +1,127 @@
+//! Cuts the file into records. The parser says where each field ends; its words are then taken as the file writes them.
+
+use std::io::BufRead as _;
+
+use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
+use waybill_guest::Failure;
+use waybill_guest::answers::{Answer, Word};
+
+use crate::options::Options;
+
+/// A longer record means that a quote was never closed.
+const MOST_RECORD_BYTES: u64 = 1 << 20;
+/// Old programs end a file with it.
+const END_OF_FILE: &[u8] = b"\x1a";
+
+pub struct Record {
+    /// The line on which it begins, from 1.
+    pub line: u64,
+    /// Without the quotes around them.
+    pub fields: Vec<Word>,
+    /// A quoted field has a quote in it, which is written twice.
+    pub has_doubled_quotes: bool,
+    /// Only the file's last record can be without.
+    pub has_line_break: bool,
+}
+
+pub struct Records<'a> {
+    answer: &'a mut Answer,
+    parser: Reader,
+    /// Where the parser puts its own copy of a field, which nothing reads.
+    unused: Vec<u8>,
+}
+
+impl<'a> Records<'a> {
+    pub fn new(answer: &'a mut Answer, options: &Options) -> Result<Self, Failure> {
+        answer.skip_byte_order_mark()?;
+        for _ in 0..options.skip_lines {
+            answer.next_line()?;
+        }
+        let delimiter = match options.delimiter {
+            Some(delimiter) => delimiter,
+            None => guess_delimiter(answer.fill_buf()?),
+        };
+        let mut parser = ReaderBuilder::new().delimiter(delimiter).build();
+        parser.set_line(answer.line_number() + 1);
+        Ok(Self { answer, parser, unused: vec![0; 4096] })
+    }
+
+    /// The next record that has more than blanks and separators.
+    pub fn next_record(&mut self) -> Result<Option<Record>, Failure> {
+        while let Some(record) = self.next_of_any()? {
+            if record.fields.iter().any(|field| !field.is_blank() && field.bytes() != END_OF_FILE) {
+                return Ok(Some(record));
+            }
+        }
+        Ok(None)
+    }
+
+    fn next_of_any(&mut self) -> Result<Option<Record>, Failure> {
+        let start = self.answer.position();
+        let mut record =
+            Record { line: self.parser.line(), fields: Vec::new(), has_doubled_quotes: false, has_line_break: false };
+        let (mut at, mut written) = (start, Vec::<u8>::new());
+        loop {
+            let chunk = self.answer.fill_buf()?;
+            let is_at_end = chunk.is_empty();
+            let (result, length, _) = self.parser.read_field(chunk, &mut self.unused);
+            written.extend(chunk.iter().take(length));
+            self.answer.consume(length);
+            if self.answer.position() - start > MOST_RECORD_BYTES {
+                return Err(
+                    format!("line {} is longer than 1 MiB, or has a quote that is not closed", record.line).into()
+                );
+            }
+            let record_end = match result {
+                ReadFieldResult::End => return Ok(None),
+                ReadFieldResult::InputEmpty | ReadFieldResult::OutputFull => continue,
+                ReadFieldResult::Field { record_end } => record_end,
+            };
+            if !is_at_end {
+                // The delimiter or the line break.
+                written.pop();
+            }
+            if record.fields.is_empty() {
+                // The parser has skipped blank lines, and the LF of the last line's CRLF.
+                let breaks = written.iter().take_while(|byte| b"\r\n".contains(byte));
+                record.line += breaks.map(|byte| u64::from(*byte == b'\n')).sum::<u64>();
+            }
+            record.push(&Word::new(at, std::mem::take(&mut written)))?;
+            at = self.answer.position();
+            if record_end {
+                record.has_line_break = !is_at_end;
+                return Ok(Some(record));
+            }
+        }
+    }
+}
+
+impl Record {
+    fn push(&mut self, written: &Word) -> Result<(), Failure> {
+        let field = written.trim();
+        let is_balanced = || field.bytes().iter().fold(true, |is_even, byte| is_even ^ (*byte == b'"'));
+        let field = match field.bytes() {
+            [b'"', ..] if !is_balanced() => {
+                return Err(
+                    format!("line {} has a quote that is not closed: the file may be cut off", self.line).into()
+                );
+            }
+            [b'"', inner @ .., b'"'] => {
+                self.has_doubled_quotes |= inner.contains(&b'"');
+                field.slice(1..field.bytes().len() - 1)
+            }
+            _ => field,
+        };
+        self.fields.push(field);
+        Ok(())
+    }
+}
+
+/// The most frequent of the usual delimiters, outside of quotes in the first line that is not blank.
+fn guess_delimiter(start: &[u8]) -> u8 {
+    let outside_quotes = start.trim_ascii_start().split(|byte| *byte == b'"').step_by(2).flatten();
+    let line = outside_quotes.take_while(|byte| !b"\r\n".contains(byte));
+    // Of equally frequent ones the last wins. A comma is the likeliest to be part of a text.
+    let counted = b",|;\t".map(|delimiter| (line.clone().filter(|byte| **byte == delimiter).count(), delimiter));
+    counted.into_iter().filter(|(count, _)| *count > 0).max_by_key(|(count, _)| *count).map_or(b',', |(_, one)| one)
+}

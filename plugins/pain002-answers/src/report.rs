@@ -1,0 +1,195 @@
+//! The findings of one status report, which speaks of our file, of its blocks of payments, and of single payments.
+//!
+//! A payment is reported as soon as its element ends, so a report of any length needs the same memory.
+
+use waybill_guest::Failure;
+use waybill_guest::answers::{Finding, Findings, Settings};
+
+use crate::text::{MOST_PIECES, Piece, Text, complete};
+
+#[derive(Clone, Copy)]
+pub struct Options {
+    /// The element that has a row's key.
+    pub row_id: &'static str,
+    one_block: bool,
+}
+
+impl Options {
+    pub fn read(settings: &Settings) -> Result<Self, Failure> {
+        Ok(Self {
+            row_id: settings.one_of("row_id", &[("end_to_end", "OrgnlEndToEndId"), ("instruction", "OrgnlInstrId")])?,
+            one_block: settings.yes_or_no("one_block", false)?,
+        })
+    }
+}
+
+#[derive(Clone, Copy)]
+pub enum Level {
+    File,
+    Block,
+    Payment,
+}
+
+#[derive(Clone, Copy)]
+pub enum Field {
+    Id,
+    Status,
+    Reason,
+    /// The number of payments that we sent.
+    Count,
+}
+
+/// What the report says at one level.
+#[derive(Default)]
+struct Statement {
+    id: Option<Piece>,
+    status: Option<Piece>,
+    reasons: Vec<Piece>,
+    count: Option<u64>,
+    /// For a block, the number of its payments that were reported as rows.
+    listed: u64,
+}
+
+impl Statement {
+    fn is_partly_accepted(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| status.word.is("PART"))
+    }
+}
+
+pub struct Report {
+    options: Options,
+    file: Statement,
+    block: Statement,
+    payment: Statement,
+    /// The id of the first block, and whether another id has followed.
+    first_block: Option<String>,
+    has_several_blocks: bool,
+    /// A block whose status is the file's, unless the report turns out to have another block.
+    held: Option<Statement>,
+    has_findings: bool,
+}
+
+impl Report {
+    pub fn new(options: Options) -> Self {
+        Self {
+            options,
+            file: Statement::default(),
+            block: Statement::default(),
+            payment: Statement::default(),
+            first_block: None,
+            has_several_blocks: false,
+            held: None,
+            has_findings: false,
+        }
+    }
+
+    pub fn set(&mut self, level: Level, field: Field, text: &mut Text) -> Result<(), Failure> {
+        let statement = match level {
+            Level::File => &mut self.file,
+            Level::Block => &mut self.block,
+            Level::Payment => &mut self.payment,
+        };
+        let single = match field {
+            Field::Id => &mut statement.id,
+            Field::Status => &mut statement.status,
+            Field::Count => {
+                statement.count = text.take_whole()?.and_then(|count| count.word.text().parse().ok());
+                return Ok(());
+            }
+            Field::Reason => {
+                statement.reasons.extend(text.take());
+                statement.reasons.truncate(MOST_PIECES);
+                return Ok(());
+            }
+        };
+        if single.is_some() {
+            return Err("an id or a status is given twice".into());
+        }
+        *single = text.take_whole()?;
+        Ok(())
+    }
+
+    pub fn end(&mut self, level: Level, findings: &mut Findings) -> Result<(), Failure> {
+        match level {
+            Level::File => Ok(()),
+            Level::Block => self.end_block(findings),
+            Level::Payment => self.end_payment(findings),
+        }
+    }
+
+    pub fn finish(self, findings: &mut Findings) -> Result<(), Failure> {
+        let whole = self.held.as_ref().unwrap_or(&self.file);
+        match &whole.status {
+            Some(status) => self.report(Finding::file(&status.word), None, &whole.reasons, findings),
+            None if self.has_findings => Ok(()),
+            None => Err("the report gives no status, of the file or of any part of it: ask the bank".into()),
+        }
+    }
+
+    fn end_payment(&mut self, findings: &mut Findings) -> Result<(), Failure> {
+        let payment = std::mem::take(&mut self.payment);
+        let above = if self.block.status.is_some() { &self.block } else { &self.file };
+        let inherited = above.status.as_ref().filter(|_| !above.is_partly_accepted());
+        let status =
+            payment.status.as_ref().or(inherited).ok_or("a payment is listed without a status: ask the bank")?;
+        let is_as_above = inherited.is_some_and(|inherited| inherited.word.is(&status.word.text()));
+        let Some(id) = payment.id.as_ref().filter(|id| !id.word.is("NOTPROVIDED")) else {
+            let why = format!("a payment has a status but no {}: check the setting \"row_id\"", self.options.row_id);
+            // The finding for its block or its file says the same.
+            return if is_as_above { Ok(()) } else { Err(why.into()) };
+        };
+        let reasons = if payment.reasons.is_empty() && is_as_above { &above.reasons } else { &payment.reasons };
+        self.report(Finding::row([&id.word], &status.word), Some(id), reasons, findings)?;
+        self.block.listed += 1;
+        self.has_findings = true;
+        Ok(())
+    }
+
+    fn end_block(&mut self, findings: &mut Findings) -> Result<(), Failure> {
+        let block = std::mem::take(&mut self.block);
+        let id = block.id.as_ref().ok_or("a block of payments has no OrgnlPmtInfId")?.word.text().into_owned();
+        self.has_several_blocks |= *self.first_block.get_or_insert_with(|| id.clone()) != id;
+        // Some banks repeat a block for each of its payments. If its status changes meanwhile, none is the file's.
+        let status = |one: &Statement| one.status.as_ref().map(|status| status.word.text().into_owned());
+        self.has_several_blocks |= self.held.as_ref().is_some_and(|held| status(held) != status(&block));
+        if !self.has_several_blocks
+            && self.file.status.is_none()
+            && (self.options.one_block || self.delivery()?.word.text() == id)
+        {
+            self.held.get_or_insert(block);
+            return Ok(());
+        }
+        self.held.take().into_iter().chain([block]).try_for_each(|block| self.report_group(&block, findings))
+    }
+
+    fn report_group(&mut self, block: &Statement, findings: &mut Findings) -> Result<(), Failure> {
+        let (Some(id), Some(status)) = (&block.id, &block.status) else { return Ok(()) };
+        if block.is_partly_accepted() {
+            // The host would count it as a refusal of the whole block. Its payments or the file's status must say it.
+            let is_told = block.listed > 0 || self.file.is_partly_accepted();
+            let why =
+                "a block is partly accepted, but none of its payments is listed: ask the bank which it has refused";
+            return if is_told { Ok(()) } else { Err(why.into()) };
+        }
+        if block.listed > 0 && block.count.is_some_and(|count| block.listed >= count) {
+            return Ok(());
+        }
+        self.has_findings = true;
+        self.report(Finding::group(&id.word, &status.word), Some(id), &block.reasons, findings)
+    }
+
+    fn report(
+        &self,
+        finding: Finding,
+        id: Option<&Piece>,
+        reasons: &[Piece],
+        findings: &mut Findings,
+    ) -> Result<(), Failure> {
+        let delivery = self.delivery()?;
+        findings.report(complete(finding.of(&delivery.word), &[delivery, id.unwrap_or(delivery)], reasons)?)
+    }
+
+    fn delivery(&self) -> Result<&Piece, Failure> {
+        self.file.id.as_ref().ok_or_else(|| "the report does not name our file in OrgnlMsgId".into())
+    }
+}

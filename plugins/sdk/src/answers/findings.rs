@@ -1,0 +1,91 @@
+//! Makes findings from words, and hands them to the host in batches.
+
+use super::{Escaping, Finding, Meaning, Subject, Verdict, Word};
+use crate::Failure;
+
+/// Findings that go to the host in one call.
+const BATCH: usize = 1024;
+const MOST_REASONS: usize = 8;
+pub(super) const MOST_WORD_BYTES: usize = 1024;
+
+/// Takes a batch: the host's `report`, or a test.
+type Sink = Box<dyn Fn(&[Finding]) -> Result<(), Failure>>;
+
+/// Where a reader reports what it finds.
+pub struct Findings {
+    sink: Sink,
+    waiting: Vec<Finding>,
+    failed: Option<Failure>,
+}
+
+impl Findings {
+    pub(super) fn new(sink: Sink) -> Self {
+        Self { sink, waiting: Vec::new(), failed: None }
+    }
+
+    /// Reports one statement. The host gets them in batches, so a failure may be about an earlier one.
+    pub fn report(&mut self, finding: Finding) -> Result<(), Failure> {
+        self.waiting.push(finding);
+        if self.waiting.len() < BATCH { Ok(()) } else { self.hand_over() }
+    }
+
+    /// After a failure every further call is the same failure, so that a lost batch cannot go unnoticed.
+    pub(super) fn hand_over(&mut self) -> Result<(), Failure> {
+        if self.failed.is_none() && !self.waiting.is_empty() {
+            self.failed = (self.sink)(&self.waiting).err();
+        }
+        self.waiting.clear();
+        self.failed.clone().map_or(Ok(()), Err)
+    }
+}
+
+impl Finding {
+    /// A result for the delivered file as a whole. `code` is the partner's word for it, which is shown also to people who
+    /// may not see the content of files.
+    pub fn file(code: &Word) -> Self {
+        let code = code.trim().span();
+        Self { delivery: None, subject: Subject::File, code, reason: Vec::new(), escaping: Escaping::Plain }
+    }
+
+    /// A result for one row, with a word for each column of its key.
+    pub fn row<'a>(key: impl IntoIterator<Item = &'a Word>, code: &Word) -> Self {
+        Self { subject: Subject::Row(key.into_iter().map(|word| word.trim().span()).collect()), ..Self::file(code) }
+    }
+
+    /// A result for several rows that the answer names only together.
+    pub fn group(name: &Word, code: &Word) -> Self {
+        Self { subject: Subject::Group(name.trim().span()), ..Self::file(code) }
+    }
+
+    /// Adds the word that names the delivery: our key, our file's name or stem, the serial number or the builder's reference.
+    #[must_use]
+    pub fn of(self, delivery: &Word) -> Self {
+        Self { delivery: Some(delivery.trim().span()), ..self }
+    }
+
+    /// Adds a word that says why. It is left out if it is blank or there are eight already, and shortened if it is too long.
+    #[must_use]
+    pub fn because(mut self, reason: &Word) -> Self {
+        let reason = reason.trim();
+        let is_within_character = |at: usize| reason.bytes().get(at).is_some_and(|byte| byte & 0xC0 == 0x80);
+        let end = (MOST_WORD_BYTES - 3..=MOST_WORD_BYTES).rfind(|at| !is_within_character(*at));
+        if !reason.is_blank() && self.reason.len() < MOST_REASONS {
+            self.reason.push(reason.slice(0..end.unwrap_or(MOST_WORD_BYTES)).span());
+        }
+        self
+    }
+
+    /// Says how the file writes special characters in this finding's words.
+    #[must_use]
+    pub fn escaped(self, escaping: Escaping) -> Self {
+        Self { escaping, ..self }
+    }
+}
+
+impl Meaning {
+    /// The meanings of a table that has the words for each verdict.
+    pub fn list(table: &[(Verdict, &[&str])]) -> Vec<Self> {
+        let words = table.iter().flat_map(|(verdict, codes)| codes.iter().map(|code| (*verdict, *code)));
+        words.map(|(verdict, code)| Self { code: code.to_owned(), verdict }).collect()
+    }
+}

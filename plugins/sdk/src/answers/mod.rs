@@ -1,0 +1,55 @@
+//! For readers, the plugins that read a partner's answers.
+//!
+//! A reader only points: a [`Finding`] says where in the file the words for the delivery, the row and the result stand. The
+//! host cuts them out of its own copy, looks up what they mean, and ties them to a job. So each [`Word`] knows its place.
+//!
+//! This one reads lines of the form `FILE|ROW|RESULT|REASON`:
+//!
+//! ```
+//! use waybill_guest::Failure;
+//! use waybill_guest::answers::{Answer, AnswerReader, FileKind, Finding, Findings, Meaning, Settings, Verdict};
+//!
+//! struct Receipts;
+//!
+//! impl AnswerReader for Receipts {
+//!     fn meanings(_: &Settings) -> Result<Vec<Meaning>, Failure> {
+//!         Ok(Meaning::list(&[(Verdict::Accepted, &["OK"]), (Verdict::Refused, &["NO"])]))
+//!     }
+//!
+//!     fn read(answer: &mut Answer, _: &Settings, findings: &mut Findings) -> Result<FileKind, Failure> {
+//!         while let Some(line) = answer.next_line()? {
+//!             let [file, row, result, reason] = &line.split(b'|')[..] else {
+//!                 return Err(format!("line {} does not have four fields", answer.line_number()).into());
+//!             };
+//!             findings.report(Finding::row([row], result).of(file).because(reason))?;
+//!         }
+//!         Ok(FileKind::Answer)
+//!     }
+//! }
+//!
+//! waybill_guest::export_answers!(Receipts);
+//!
+//! // A native test needs no host.
+//! let found = waybill_guest::testing::read_answer::<Receipts>("K-1|7|OK|\nK-1|8|NO|closed\n", &[]);
+//! assert_eq!(found.unwrap().unwrap(), ["K-1 row 7: OK accepted", "K-1 row 8: NO refused (closed)"]);
+//! ```
+//!
+//! Fail on what you do not understand, and on a file that is cut off: then nothing of it counts, and a person is told. A
+//! refusal that is skipped may look like an acceptance. Name the place in a failure's text, and never quote the file.
+
+mod answer;
+mod findings;
+pub(crate) mod reader;
+mod settings;
+#[cfg(not(target_family = "wasm"))]
+pub(crate) mod testing;
+mod word;
+
+pub use self::answer::Answer;
+pub use self::findings::Findings;
+pub use self::reader::AnswerReader;
+pub use self::settings::Settings;
+pub use self::word::Word;
+pub use crate::bindings::answers::waybill::partner::findings::{
+    Escaping, FileKind, Finding, Meaning, Span, Subject, Verdict,
+};

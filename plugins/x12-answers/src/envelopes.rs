@@ -1,0 +1,80 @@
+//! Follows interchanges, groups and transaction sets, each of which must end with its trailer.
+
+use waybill_guest::Failure;
+use waybill_guest::answers::{Answer, FileKind, Findings};
+
+use crate::acknowledgment::{Acknowledgment, Sets, of_interchange};
+use crate::segments::{Segment, Segments};
+
+/// The innermost envelope that is open.
+enum Within {
+    Nothing,
+    Interchange,
+    Group,
+    Acknowledgment(Acknowledgment),
+    OtherSet,
+}
+
+impl Within {
+    const fn trailer(&self) -> &'static str {
+        match self {
+            Self::Nothing | Self::Interchange => "IEA",
+            Self::Group => "GE",
+            Self::Acknowledgment(_) | Self::OtherSet => "SE",
+        }
+    }
+
+    fn after(self, segment: &Segment, sets: Sets, findings: &mut Findings) -> Result<Self, Failure> {
+        let trailer = self.trailer();
+        let misplaced = || format!("the trailer {trailer} is missing, or this segment is out of place").into();
+        Ok(match (self, segment.id.as_str()) {
+            (Self::Interchange, "IEA") => Self::Nothing,
+            (Self::Interchange, "TA1") => {
+                findings.report(of_interchange(segment)?)?;
+                Self::Interchange
+            }
+            (Self::Interchange, "GS") | (Self::OtherSet, "SE") => Self::Group,
+            (Self::Group, "GE") => Self::Interchange,
+            (Self::Group, "ST") if ["997", "999"].contains(&segment.text(1).as_str()) => {
+                Self::Acknowledgment(Acknowledgment::new(sets))
+            }
+            (Self::Group, "ST") => Self::OtherSet,
+            (Self::Acknowledgment(acknowledgment), "SE") => {
+                acknowledgment.finish()?;
+                Self::Group
+            }
+            (Self::Nothing | Self::Interchange | Self::Group, _) | (_, "ISA" | "IEA" | "GS" | "GE" | "ST") => {
+                return Err(misplaced());
+            }
+            (Self::Acknowledgment(mut acknowledgment), _) => {
+                acknowledgment.take(segment, findings)?;
+                Self::Acknowledgment(acknowledgment)
+            }
+            (Self::OtherSet, _) => Self::OtherSet,
+        })
+    }
+}
+
+pub fn read(answer: &mut Answer, sets: Sets, findings: &mut Findings) -> Result<FileKind, Failure> {
+    answer.skip_byte_order_mark()?;
+    let mut segments = Segments::new(answer);
+    let (mut kind, mut number) = (FileKind::Other, 0_u64);
+    while segments.begin_interchange()? {
+        number += 1;
+        let mut within = Within::Interchange;
+        while !matches!(within, Within::Nothing) {
+            let Some(segment) = segments.next_segment()? else {
+                let trailer = within.trailer();
+                return Err(
+                    format!("the file is cut off before the trailer {trailer}: ask the partner for all of it").into()
+                );
+            };
+            number += 1;
+            if matches!((&within, segment.id.as_str()), (Within::Acknowledgment(_), _) | (Within::Interchange, "TA1")) {
+                kind = FileKind::Answer;
+            }
+            within = within.after(&segment, sets, findings).map_err(|why| why.about(&format!("segment {number}")))?;
+        }
+    }
+    if number == 0 { Err("the file is empty: ask the partner for the acknowledgment".into()) } else { Ok(kind) }
+}

@@ -1,0 +1,68 @@
+use waybill_guest::testing::read_answer;
+
+use super::X12;
+
+const TA1: &str = include_str!("../samples/received.ta1");
+const PARTLY_ACCEPTED: &str = include_str!("../samples/partly-accepted.997");
+const REFUSED: &str = include_str!("../samples/refused.999");
+
+/// The findings between bars, `other`, or the failure's text.
+fn read(file: &str, settings: &[(&str, &str)]) -> String {
+    match read_answer::<X12>(file, settings) {
+        Ok(found) => found.map_or("other".to_owned(), |lines| lines.join(" | ")),
+        Err(failure) => format!("fails: {}", failure.reason()),
+    }
+}
+
+#[test]
+fn the_samples_are_read() {
+    assert_eq!(read(TA1, &[]), "17 file: TA1 received");
+    assert_eq!(read(&TA1.replace("A*000", "R*025"), &[]), "17 file: R refused (TA1*000000017*260402*0915*R*025)");
+    assert_eq!(
+        read(PARTLY_ACCEPTED, &[]),
+        "17 group 0001: A accepted | 17 group 0002: R refused (AK5*R*5; AK3*NM1*8**8; AK4*9*67*7*X1) | \
+         17 file: P partly accepted (AK9*P*2*2*1)"
+    );
+    assert_eq!(
+        read(REFUSED, &[("sets", "rows")]),
+        "18 row 0001: R refused (IK5*R*5; IK3*CLM*22*2300*8; IK4*2*782*1) | 18 file: R refused (AK9*R*1*1*0)"
+    );
+}
+
+#[test]
+fn each_interchange_has_its_own_separators_and_line_breaks() {
+    let expected = read(REFUSED, &[]);
+    for file in [
+        REFUSED.replace('\n', ""),
+        REFUSED.replace('\n', "\r\n") + "\x1a",
+        REFUSED.replace('~', ""),
+        REFUSED.replace('~', "\r"),
+        REFUSED.replace("HARBOR", "HAR\r\nBOR").replace("AK1", "A\nK1"),
+    ] {
+        assert_eq!(read(&file, &[]), expected, "{file:?}");
+    }
+    let several = format!("\u{feff}{}{REFUSED}", TA1.replace('*', "\x1d").replace('~', "\x1c"));
+    assert_eq!(read(&several, &[]), format!("17 file: TA1 received | {expected}"));
+    assert_eq!(read(&REFUSED.repeat(1500), &[]), vec![expected; 1500].join(" | "));
+}
+
+#[test]
+fn another_transaction_set_is_other_unless_an_acknowledgment_comes_with_it() {
+    let other = REFUSED.replace("ST*999", "ST*835");
+    assert_eq!(read(&other, &[]), "other");
+    assert_eq!(read(&(other + TA1), &[]), "17 file: TA1 received");
+}
+
+#[test]
+fn what_is_cut_off_or_contradicts_itself_fails() {
+    for end in 0..PARTLY_ACCEPTED.find("IEA").unwrap() + 3 {
+        assert!(read(&PARTLY_ACCEPTED[..end], &[]).starts_with("fails"), "{end}");
+    }
+    for id in ["GS", "ST", "AK1", "AK2", "AK5", "AK9", "SE", "GE", "IEA"] {
+        let without: String = PARTLY_ACCEPTED.lines().filter(|line| !line.starts_with(id)).collect();
+        assert!(read(&(without + TA1), &[]).starts_with("fails"), "{id}");
+    }
+    let contradicted = PARTLY_ACCEPTED.replace("AK5*R", "AK5*E").replace("AK9*P", "AK9*A");
+    assert!(read(&contradicted, &[]).contains("counts fewer accepted sets"));
+    assert!(read(&PARTLY_ACCEPTED.replace("HC*17", "HC*1\n7"), &[]).contains("a line break splits AK102"));
+}
