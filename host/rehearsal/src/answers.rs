@@ -158,7 +158,9 @@ impl SampleRunner<'_> {
             .filter_map(|call| call.failed)
             .find(|error| !matches!(error, CallError::Failed { .. }));
         Ok(match (read, crash) {
-            (Err(AnswerError::Host(why)), _) => return Err(RehearsalError::Sample { why }),
+            (Err(AnswerError::Host(why)), _) => {
+                return Err(RehearsalError::File { path: name.into(), source: std::io::Error::other(why) });
+            }
             (_, Some(error)) => Read::Crashed(error.with_places()),
             (Err(AnswerError::Unreadable(why)), None) => Read::Unreadable(why),
             (Ok(reading), None) if reading.is_answer => Read::Findings(found),

@@ -117,8 +117,6 @@ pub enum RehearsalError {
     NoSessions { cases: String },
     #[error("nothing would be delivered, because every selected fault is excluded: {why}")]
     AllExcluded { why: String },
-    #[error("a sample answer could not be read: {why}")]
-    Sample { why: String },
     #[error("plugins cannot run here")]
     Plugins(#[from] PluginError),
     #[error("the simulated server failed")]
