@@ -22,6 +22,7 @@ use waybill_rules::job::facts::Sha256;
 
 use self::made::Made;
 use self::steps::{Fault, Steps};
+use super::sdk;
 use super::sources::{built_before, language_of};
 use super::template::Language;
 use crate::cli::output::{Ended, Output};
@@ -36,7 +37,8 @@ Examples:
 The sources are in the directories `builder`, `destination` and `answers`, each with a Cargo.toml (Rust), a package.json (JavaScript) or a \
 requirements.txt (Python). The compilers for JavaScript and Python are installed into the tools directory, once per lock file; you \
 can delete it at any time. A part in JavaScript or Python whose sources did not change is not built again; delete its component to \
-force a build. If partner.toml pins a component with `sha256`, the new digest is written there.
+force a build. If partner.toml pins a component with `sha256`, the new digest is written there. The library for Rust, \
+.waybill/waybill-guest, is written or brought up to date for a plugin that depends on it there.
 
 Exit code 0: built; 1: a tool is missing or could not be installed; 3: no such bundle; 4: a part does not build, or is not a \
 plugin.";
@@ -207,7 +209,10 @@ async fn build(
         .tempfile_in(directory)
         .with_context(|| format!("{} is not writable", directory.display()))?;
     match language {
-        Language::Rust => rust::build(steps, directory, part, file.path()).await?,
+        Language::Rust => {
+            sdk::refresh(directory, &directory.join(part.name()))?;
+            rust::build(steps, directory, part, file.path()).await?;
+        }
         Language::Javascript => javascript::build(steps, directory, part, tools, file.path()).await?,
         Language::Python => python::build(steps, directory, part, tools, file.path()).await?,
     }

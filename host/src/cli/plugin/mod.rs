@@ -2,14 +2,15 @@
 //! things need the network: `build` fetches compilers and crates, and `test --record` delivers to the server that it is given.
 //! Every other test stays on loopback.
 //!
-//! Each command has a file. `template` has the files of a new bundle, `described` describes a bundle, `sources` and `options`
-//! have what `inspect` and `test` warn about, and `cached` what is kept for the next run.
+//! Each command has a file. `template` has the files of a new bundle, `sdk` the library for plugins in Rust, `sources`
+//! what `inspect` and `test` warn about, and `cached` what is kept for the next run.
 
 mod build;
 mod cached;
 mod inspect;
 mod list;
 mod new;
+mod sdk;
 mod sources;
 mod template;
 mod test;
@@ -24,7 +25,7 @@ pub(super) enum PluginCommand {
     /// List the plugins that are built into this program.
     #[command(after_help = "Example:\n  waybill plugin list")]
     List,
-    /// Create a bundle with plugins, a contract and a first test.
+    /// Create a bundle with a short plugin of your own, a contract and a first test.
     #[command(after_help = new::HELP)]
     New(new::New),
     /// Build a bundle's plugins from their sources.

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::ValueEnum;
-use waybill_bundle::{Part, World};
+use waybill_bundle::World;
 
+use super::sdk;
 use super::template::{self, Language};
 use crate::cli::output::{Ended, Output};
 
@@ -29,9 +30,8 @@ pub(in crate::cli) struct New {
     /// The language of its plugins.
     #[arg(long, value_enum)]
     language: Language,
-    /// Which plugins to create. A host serves only a bundle that has both. `answers` is a reader of the partner's answers,
-    /// with built-in plugins for the rest.
-    #[arg(long, value_enum, default_value_t = Parts::Both)]
+    /// The plugin that you want to write. Built-in plugins do the rest.
+    #[arg(long, value_enum, default_value_t = Parts::Builder)]
     part: Parts,
     /// The partner's name: lower-case letters, digits and hyphens. Default: DIR's name.
     #[arg(long, value_name = "NAME")]
@@ -40,19 +40,24 @@ pub(in crate::cli) struct New {
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Parts {
+    /// Makes the file from rows.
     Builder,
+    /// Names and delivers the file.
     Destination,
+    /// A builder and a destination plugin.
     Both,
+    /// Reads the partner's answers.
     Answers,
 }
 
 impl New {
     pub fn run(self, output: Output) -> anyhow::Result<Ended> {
         let directory = self.directory;
-        let parts: &[Part] = match self.part {
-            Parts::Builder => &[Part::Builder],
-            Parts::Destination => &[Part::Destination],
-            Parts::Both | Parts::Answers => &Part::ALL,
+        let parts: &[World] = match self.part {
+            Parts::Builder => &[World::Builder],
+            Parts::Destination => &[World::Destination],
+            Parts::Both => &[World::Builder, World::Destination],
+            Parts::Answers => &[World::Answers],
         };
         let partner = self.partner.or_else(|| name_of(&directory)).unwrap_or_default();
         let refused = if is_usable(&partner) {
@@ -67,18 +72,14 @@ impl New {
             output.answer(&document, || format!("Refused: {why}"))?;
             return Ok(Ended::Refused);
         }
-        let (files, worlds) = if matches!(self.part, Parts::Answers) {
-            (template::reader_files(&partner, self.language)?, vec![World::Answers])
-        } else {
-            (template::files(&partner, self.language, parts)?, parts.iter().copied().map(World::from).collect())
-        };
+        let files = template::files(&partner, self.language, parts)?;
         write_whole(&directory, &files)?;
-        let shown = directory.display().to_string();
+        let authors: Vec<_> = files.keys().filter(|path| !path.starts_with(sdk::FOLDER)).collect();
         let document = serde_json::json!({
-            "bundle": directory, "outcome": "Created", "partner": partner, "language": self.language, "parts": worlds,
-            "files": files.keys().collect::<Vec<_>>(),
+            "bundle": directory, "outcome": "Created", "partner": partner, "language": self.language, "parts": parts,
+            "files": authors,
         });
-        output.answer(&document, || told(&shown, &files, parts))?;
+        output.answer(&document, || told(&directory, authors.len(), self.language, parts))?;
         Ok(Ended::Done)
     }
 }
@@ -90,16 +91,13 @@ fn name_of(directory: &Path) -> Option<String> {
     name(directory).or_else(|| name(&directory.canonicalize().ok()?))
 }
 
-fn told(shown: &str, files: &BTreeMap<PathBuf, String>, parts: &[Part]) -> String {
-    let next = format!("  waybill plugin build {shown}\n  waybill plugin test {shown}");
-    let missing = Part::ALL.iter().find(|part| !parts.contains(part));
-    let other = missing.map_or(String::new(), |part| {
-        format!(
-            "\nYou can test it as it is. Before a host can serve it, add {} and remove `part` from partner.toml.",
-            part.component()
-        )
-    });
-    format!("Created: {shown}, {} files, described in its README.md. Next:\n{next}{other}", files.len())
+fn told(directory: &Path, files: usize, language: Language, parts: &[World]) -> String {
+    let shown = directory.display();
+    let mut text = format!("Created: {shown}, {files} files, described in its README.md.\n");
+    for part in parts {
+        text += &format!("Your {} is {}.\n", part.noun(), directory.join(template::source(language, *part)).display());
+    }
+    text + &format!("Next:\n  waybill plugin build {shown}\n  waybill plugin test {shown}")
 }
 
 /// True if the name is valid in file names, crate names and host names alike.

@@ -1,0 +1,35 @@
+"""Builds the partner's file: a header, a line for each row, and a trailer that counts them."""
+
+import re
+
+from componentize_py_types import Err
+from wit_world import Built
+from wit_world.imports import source
+from wit_world.imports.settings import Declaration, Kind_Text
+from wit_world.imports.source import Value_Boolean, Value_Null
+from wit_world.imports.types import Failure_Other
+
+
+class WitWorld:
+    def declare(self):
+        return [Declaration("sender", Kind_Text(), required=True)]
+
+    def check(self, job):
+        """Called when the bundle is loaded. Raise `Err` to refuse the settings."""
+
+    def build(self, job, output):
+        def line(*fields):
+            output.write(("|".join(re.sub("[|\r\n]", " ", str(field)) for field in fields) + "\n").encode())
+
+        settings = {setting.name: setting.value for setting in job.settings}
+        line("HEADER", settings["sender"], job.delivery_key)
+        rows, count = source.open("contacts", job.scope), 0
+        while batch := rows.next(500):
+            for number, name, city, newsletter in batch:
+                count += 1
+                if Value_Null() in (number, name, city):
+                    # A failure's text is shown to the operators: name the place, and do not quote the row.
+                    raise Err(Failure_Other(f"row {count} lacks a number, a name or a city"))
+                line(number.value, name.value, city.value, "Y" if newsletter == Value_Boolean(True) else "N")
+        line("TRAILER", count)
+        return Built(count)
