@@ -8,8 +8,8 @@ use crate::{Failure, Job};
 /// Bytes that go to the host in one call: larger calls are no faster.
 const CHUNK: usize = 64 * 1024;
 
-/// Where [`Output`] takes its bytes. The host's file, or a test's.
-trait Sink {
+/// Where [`Output`] takes its bytes. The host's file, or a test's. It is `Sync`, because many crates want a writer that is `Send`.
+trait Sink: Sync {
     fn take(&self, bytes: &[u8]) -> Result<(), Failure>;
     fn take_reference(&self, word: &str) -> Result<(), Failure>;
 }
@@ -119,23 +119,23 @@ impl io::Write for Output<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::cell::RefCell;
     use std::io::Write as _;
+    use std::sync::Mutex;
 
     use super::*;
 
     /// Remembers the chunks, and refuses all after the first `accepts`.
     struct Memory {
-        chunks: RefCell<Vec<Vec<u8>>>,
+        chunks: Mutex<Vec<Vec<u8>>>,
         accepts: usize,
     }
 
     impl Sink for Memory {
         fn take(&self, bytes: &[u8]) -> Result<(), Failure> {
-            if self.chunks.borrow().len() == self.accepts {
+            if self.chunks.lock().unwrap().len() == self.accepts {
                 return Err(Failure::Forbidden("the file would exceed its limit".into()));
             }
-            self.chunks.borrow_mut().push(bytes.to_vec());
+            self.chunks.lock().unwrap().push(bytes.to_vec());
             Ok(())
         }
 
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn bytes_arrive_in_order_and_in_full_chunks() {
-        let memory = Memory { chunks: RefCell::default(), accepts: usize::MAX };
+        let memory = Memory { chunks: Mutex::default(), accepts: usize::MAX };
         let mut output = Output::over(&memory);
         let bytes: Vec<u8> = (0..=255).cycle().take(3 * CHUNK + 17).collect();
         for part in bytes.chunks(1000) {
@@ -154,24 +154,24 @@ mod tests {
             output.flush().unwrap();
         }
         output.finish().unwrap();
-        let chunks = memory.chunks.into_inner();
+        let chunks = memory.chunks.into_inner().unwrap();
         assert_eq!(chunks.iter().map(Vec::len).collect::<Vec<_>>(), [CHUNK, CHUNK, CHUNK, 17]);
         assert_eq!(chunks.concat(), bytes);
     }
 
     #[test]
     fn bytes_at_once_come_after_those_that_wait() {
-        let memory = Memory { chunks: RefCell::default(), accepts: usize::MAX };
+        let memory = Memory { chunks: Mutex::default(), accepts: usize::MAX };
         let mut output = Output::over(&memory);
         output.append(b"first").unwrap();
         output.append_at_once(&vec![b'x'; CHUNK + 1]).unwrap();
         output.finish().unwrap();
-        assert_eq!(memory.chunks.borrow().iter().map(Vec::len).collect::<Vec<_>>(), [5, CHUNK + 1]);
+        assert_eq!(memory.chunks.lock().unwrap().iter().map(Vec::len).collect::<Vec<_>>(), [5, CHUNK + 1]);
     }
 
     #[test]
     fn the_hosts_failure_survives_a_writer_that_drops_it() {
-        let memory = Memory { chunks: RefCell::default(), accepts: 1 };
+        let memory = Memory { chunks: Mutex::default(), accepts: 1 };
         let mut output = Output::over(&memory);
         let too_much = vec![b'x'; 2 * CHUNK];
         let error = output.write_all(&too_much).unwrap_err();
@@ -179,6 +179,6 @@ mod tests {
         assert_eq!(Failure::from(error), limit);
         assert!(output.append(&too_much).is_err(), "nothing is sent after a failure");
         assert_eq!(output.into_failure(), Some(limit));
-        assert_eq!(memory.chunks.borrow().len(), 1);
+        assert_eq!(memory.chunks.lock().unwrap().len(), 1);
     }
 }

@@ -93,6 +93,7 @@ where
         return Err(timed_out(&source_wait, bounds.timeout, bounds.limit));
     };
     let mut state = store.into_data();
+    state.finish_printing();
     // A truncated file is a failure, even if the plugin reports success.
     if let Some(limit_bytes) = state.output().and_then(crate::sandbox::worlds::output::Output::exceeded_bytes) {
         return Err(CallError::Limit { limit: LimitKind::Output, detail: too_large(limit_bytes) });

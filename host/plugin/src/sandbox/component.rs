@@ -105,7 +105,7 @@ fn encode(engine: &Engine, module: &[u8]) -> Result<Vec<u8>, String> {
     })?;
     ComponentEncoder::default().validate(true).module(module).and_then(ComponentEncoder::encode).map_err(|error| {
         format!(
-            "is a core module that cannot be turned into a component ({}); build it with wit-bindgen for wasm32-unknown-unknown against {PACKAGE}, without WASI",
+            "is a core module that cannot be turned into a component ({}); build it with wit-bindgen against {PACKAGE}, for wasm32-wasip2, or for wasm32-unknown-unknown without other imports",
             first_and_root(error.as_ref())
         )
     })
@@ -227,7 +227,7 @@ fn check_imports(imports: &[String], world: World) -> Result<(), String> {
         let why = if interface.is_some() {
             format!("the world `{}` does not provide it", world.name())
         } else if name.starts_with("wasi:") {
-            "of WASI, only empty versions of the basic 0.2.x packages are available; build for wasm32-unknown-unknown, or turn off the runtime's WASI features".to_owned()
+            "of WASI, only cli, clocks, filesystem, io, random and sockets in version 0.2.x can be imported; remove the library or turn off the runtime's feature that needs it".to_owned()
         } else {
             format!("a plugin may import only {PACKAGE}")
         };

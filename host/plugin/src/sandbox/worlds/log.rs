@@ -19,13 +19,13 @@ pub(super) struct Log {
     last_error: Option<String>,
     /// Errors that were logged after the limit on messages. They are redacted only if they are needed.
     unredacted: Vec<String>,
-    /// The unfinished line of a standard stream.
-    line: String,
+    /// The unfinished lines of standard output and standard error. They are bytes, because a write may end within a character.
+    unfinished: [Vec<u8>; 2],
 }
 
 impl Log {
     pub(super) fn new(identity: CallIdentity) -> Self {
-        Self { identity, written: 0, dropped: 0, last_error: None, unredacted: Vec::new(), line: String::new() }
+        Self { identity, written: 0, dropped: 0, last_error: None, unredacted: Vec::new(), unfinished: Default::default() }
     }
 
     pub(super) fn last_error(&self) -> Option<&str> {
@@ -74,17 +74,13 @@ impl Log {
         }
     }
 
-    /// Buffers a piece of a standard stream, and returns the lines that are now complete.
-    pub(super) fn lines(&mut self, text: &str) -> Vec<String> {
-        let mut lines = Vec::new();
-        for piece in text.split_inclusive('\n') {
-            self.line.push_str(piece);
-            if piece.ends_with('\n') || self.line.len() > LINE_BYTES {
-                lines.push(std::mem::take(&mut self.line));
-            }
-        }
-        lines.retain(|line| !line.trim().is_empty());
-        lines
+    /// Buffers a piece of a standard stream, and returns the line if the piece ends it. The rest of a long line is
+    /// dropped, because it could begin within a value, which redaction would not recognise.
+    fn line(&mut self, level: Level, piece: &[u8]) -> Option<String> {
+        let [output, error] = &mut self.unfinished;
+        let line = if level == Level::Error { error } else { output };
+        line.extend(piece.iter().take(LINE_BYTES.saturating_sub(line.len())));
+        piece.ends_with(b"\n").then(|| String::from_utf8_lossy(&std::mem::take(line)).into_owned())
     }
 
     fn emit(&self, level: Level, message: &str) {
@@ -112,6 +108,21 @@ fn joined(before: String, last: &str) -> String {
 }
 
 impl State {
+    /// Logs the lines that a write to standard output (`Info`) or standard error (`Error`) completes.
+    pub(super) fn log_printed(&mut self, level: Level, bytes: &[u8]) {
+        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+            if let Some(line) = self.log.line(level, piece).filter(|line| !line.trim().is_empty()) {
+                self.log_message(level, line.trim_end(), true);
+            }
+        }
+    }
+
+    /// Logs what was printed without a line break, at the end of a call.
+    pub(crate) fn finish_printing(&mut self) {
+        self.log_printed(Level::Info, b"\n");
+        self.log_printed(Level::Error, b"\n");
+    }
+
     /// Logs a plugin's message or a line of its standard streams. The limit is checked before redacting, because
     /// redaction would otherwise make a flood of messages very expensive.
     pub(super) fn log_message(&mut self, level: Level, message: &str, from_stream: bool) {
@@ -177,6 +188,23 @@ mod tests {
             state.log_message(Level::Error, line, true);
         }
         assert_eq!(state.last_error().as_deref(), Some("not (a value)\nTraceback:\nAnna Lindqvist"));
+    }
+
+    #[test]
+    fn plg_08_what_is_printed_is_free_of_data_however_it_is_split() {
+        let mut state = State::for_test();
+        Arc::make_mut(&mut state.redaction).remember(&[], &row("Åsa Lindqvist\r\nStorgatan 1"));
+        for byte in "to Åsa Lindqvist\r\nStorgatan 1, today".bytes() {
+            state.log_printed(Level::Error, &[byte]);
+            state.log_printed(Level::Info, b".");
+        }
+        state.finish_printing();
+        assert_eq!(state.last_error().as_deref(), Some("to (a value)\n(a value), today"));
+        let before = state.log.written;
+        state.log_printed(Level::Error, &[b'x'; LINE_BYTES + 1]);
+        state.log_printed(Level::Error, b"Lindqvist\n");
+        assert_eq!(state.log.written, before + 1);
+        assert!(!state.last_error().unwrap().contains("Lindqvist"));
     }
 
     #[test]

@@ -79,8 +79,11 @@ impl RedactionSet {
         }
         let own: Vec<Range<usize>> = own.iter().flat_map(|name| occurrences(text, name)).collect();
         let is_own = |place: &Range<usize>| own.iter().any(|own| own.start <= place.start && place.end <= own.end);
+        // What a plugin prints arrives line by line, so each line of a value is searched for too.
+        let lines = self.values().filter(|value| value.contains('\n')).flat_map(str::lines).map(str::trim);
+        let lines = lines.filter(|line| line.chars().count() >= SHORTEST_CHARACTERS);
         // A set, so that a column with the same value in every row is searched for only once.
-        let values: BTreeSet<&str> = self.values().filter(|value| text.contains(value)).collect();
+        let values: BTreeSet<&str> = self.values().chain(lines).filter(|value| text.contains(value)).collect();
         let of = |value| occurrences(text, value).filter(move |place| !is_in_a_number(text, value, place));
         let mut found: Vec<Range<usize>> = values.into_iter().flat_map(of).filter(|place| !is_own(place)).collect();
         found.sort_by_key(|place| place.start);

@@ -1,4 +1,4 @@
-//! Stubs of WASI, for languages whose runtime always imports it, such as Python.
+//! Stubs of WASI, which the standard libraries of Rust, Python and JavaScript import.
 //!
 //! The runtime gets no arguments, environment or directories. Its standard streams go to the log, so that authors see
 //! tracebacks. Any other function ends the call with a message that names it. The stubs give a plugin nothing that the
@@ -8,7 +8,8 @@
 //! the same result in every call. Waiting on the clock is refused.
 //!
 //! Only builders get randomness. Any other plugin gets zeros, because its runtime may seed itself at start, and
-//! what it computes must be the same in every call.
+//! what it computes must be the same in every call. The seed of hash maps is a constant for all, so that a map's order is
+//! the same in every call.
 
 use rand::TryRng as _;
 use time::OffsetDateTime;
@@ -33,6 +34,8 @@ const MOST_RANDOM_BYTES: u64 = 65_536;
 const STDIN: u32 = 0;
 const STDOUT: u32 = 1;
 const STDERR: u32 = 2;
+/// The handle number of every pollable.
+const READY: u32 = 0;
 
 /// True if there are stubs for this import.
 pub(crate) fn is_served(import: &str) -> bool {
@@ -102,15 +105,27 @@ fn run_stub(
         "wasi:io/streams#[method]output-stream.flush" | "wasi:io/streams#[method]output-stream.blocking-flush" => {
             Val::Result(Ok(None))
         }
+        "wasi:io/streams#[method]input-stream.read" | "wasi:io/streams#[method]input-stream.blocking-read" => {
+            Val::Result(Err(Some(Box::new(Val::Variant("closed".to_owned(), None)))))
+        }
+        // Only streams can be waited for, and they are always ready.
+        "wasi:io/streams#[method]input-stream.subscribe" | "wasi:io/streams#[method]output-stream.subscribe" => {
+            stream(store, READY)?
+        }
+        "wasi:io/poll#[method]pollable.ready" | "wasi:io/poll#[method]pollable.block" => Val::Bool(true),
+        "wasi:cli/exit#exit" | "wasi:cli/exit#exit-with-code" => {
+            return Err(wasmtime::Error::msg("it called exit; a plugin must return its result or a failure"));
+        }
         "wasi:clocks/wall-clock#now" => wall_clock(store.data().clock),
         "wasi:clocks/wall-clock#resolution" => datetime(1, 0),
         "wasi:clocks/monotonic-clock#now" => Val::U64(0),
         "wasi:clocks/monotonic-clock#resolution" => Val::U64(1_000_000_000),
-        "wasi:random/random#get-random-bytes" => {
+        "wasi:random/insecure-seed#insecure-seed" => Val::Tuple(vec![Val::U64(0), Val::U64(0)]),
+        "wasi:random/random#get-random-bytes" | "wasi:random/insecure#get-insecure-random-bytes" => {
             let [Val::U64(most)] = arguments else { return Err(wrong_signature(asked)) };
             Val::List(random(world, *most)?.into_iter().map(Val::U8).collect())
         }
-        "wasi:random/random#get-random-u64" => {
+        "wasi:random/random#get-random-u64" | "wasi:random/insecure#get-insecure-random-u64" => {
             let bytes = random(world, 8)?;
             Val::U64(bytes.into_iter().fold(0, |number, byte| (number << 8) | u64::from(byte)))
         }
@@ -148,11 +163,7 @@ fn log_stream(store: &mut StoreContextMut<'_, State>, stream: Option<u32>, argum
     let [_, Val::List(bytes)] = arguments else { return Err(wrong_signature("wasi:io/streams")) };
     let bytes: Vec<u8> =
         bytes.iter().filter_map(|byte| if let Val::U8(byte) = byte { Some(*byte) } else { None }).collect();
-    let level = if stream == Some(STDERR) { Level::Error } else { Level::Info };
-    let state = store.data_mut();
-    for line in state.log.lines(&String::from_utf8_lossy(&bytes)) {
-        state.log_message(level, line.trim_end(), true);
-    }
+    store.data_mut().log_printed(if stream == Some(STDERR) { Level::Error } else { Level::Info }, &bytes);
     Ok(())
 }
 
