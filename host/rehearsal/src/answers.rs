@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use tokio::time::Instant;
 use waybill_bundle::AnswerTerms;
@@ -19,6 +20,10 @@ use super::{RehearsalError, failed, findings, golden};
 const GOLDEN_ENDING: &str = ".findings";
 /// A sample is cut at the end of each of so many equal parts.
 const PARTS: usize = 8;
+/// A reader may compute for so many seconds, and one more for each [`BYTES_A_SECOND`] of the sample.
+const COMPUTE_SECONDS: u64 = 10;
+/// Far less than a reader in JavaScript or Python manages.
+const BYTES_A_SECOND: u64 = 10_000;
 
 pub(super) struct Sample {
     /// `answers/` and the name of its file.
@@ -139,7 +144,10 @@ impl SampleRunner<'_> {
     async fn read(&self, name: &str, bytes: &[u8], calls: &mut Vec<CallMeasurement>) -> Result<Read, RehearsalError> {
         let mut draft = self.spool.create(u64::MAX)?;
         draft.write(bytes).await?;
-        let (file, meter) = (draft.finish().await?, Meter::default());
+        // A packed sample does not tell how much there is to read.
+        let is_packed = bytes.starts_with(&[0x1f, 0x8b]) || bytes.starts_with(b"PK");
+        let limit = (!is_packed).then(|| Duration::from_secs(COMPUTE_SECONDS + bytes.len() as u64 / BYTES_A_SECOND));
+        let (file, meter) = (draft.finish().await?, Meter::with_compute_limit(limit));
         let destination = self.bundle.sample_destination(meter.clone());
         let (sender, mut receiver) = tokio::sync::mpsc::channel::<Vec<Finding>>(1);
         let collecting = async {

@@ -2,7 +2,7 @@
 //! file of a set, and a resend.
 
 use futures::StreamExt as _;
-use waybill_plugin::CallMeasurement;
+use waybill_plugin::{CallError, CallMeasurement};
 use waybill_rules::job::verdict::Conclusion;
 
 use super::fault::{Fault, Oddity};
@@ -62,11 +62,22 @@ pub(super) async fn deliver_all(
         options.tell(Progress::Delivered);
         all.checks.extend(resend);
         let is_whole = run.fault == PLAIN && !run.was_cut_short();
+        let has_looped = run.calls.iter().any(|call| is_endless(runner, call));
         all.calls.append(&mut run.calls);
         plain_runs.extend(is_whole.then_some(run));
+        // The test has failed, and each further delivery might take as long to say the same.
+        if has_looped {
+            break;
+        }
     }
     all.checks.splice(..0, checks::beside(&runner.case, &plain_runs, options.bless)?);
     Ok(all)
+}
+
+/// True if the call was ended for computing longer than the case allows.
+fn is_endless(runner: &CaseRunner, call: &CallMeasurement) -> bool {
+    matches!(call.failed, Some(CallError::Trapped { .. }))
+        && runner.case.compute_limit.is_some_and(|most| call.took >= most)
 }
 
 /// Returns the report, with the run and the check of its resend.
@@ -130,4 +141,26 @@ async fn resend(
     } else {
         Check::bad(NAME, format!("the kept bytes could not be delivered again: {}", wrong.join("; ")))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::loaded::{LoadedBundle, Waits};
+
+    /// No reply comes in no time, as none comes in two seconds on a machine that stands still.
+    #[tokio::test]
+    async fn a_delivery_whose_replies_were_too_late_for_its_fault_is_made_again() {
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../plugins/bundles/dunmore");
+        let loaded = LoadedBundle::open(&directory, &Options::default(), Waits::Skipped).await.unwrap();
+        let runner = loaded.runner(loaded.cases[0].clone()).unwrap();
+        let checked = checks::check(&runner, &runner.destination(0, "", runner.meter()), false).await.unwrap();
+        let (fault, times) = (Fault::Odd(Oddity::NeverAnswers), [Duration::ZERO, Duration::from_secs(1)]);
+        let (run, _) = runner.run_within(fault, &checked.files[0].facts(), &times).await.unwrap();
+        assert!(run.occurred && run.truth.whole, "{}", run.concluded.because());
+        assert!(matches!(run.later.unwrap().conclusion, Conclusion::Completed(_)));
+    }
 }

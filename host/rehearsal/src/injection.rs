@@ -199,11 +199,16 @@ pub(super) fn place(fault: Fault, scene: &RunParts<'_>) -> Injection {
         Fault::Odd(Oddity::AnswersLate) => {
             let gate = placed.gate.clone();
             at_publish(scene, &placed, When::After, Step::Wait(gate.clone()), publish);
+            let server = Arc::downgrade(scene.server);
             tokio::spawn(async move {
-                if gate.reached().await.is_ok() {
-                    tokio::time::sleep(LATE).await;
-                    gate.open();
+                // The publish may come at any time while the server is there.
+                while gate.reached().await.is_err() {
+                    if server.strong_count() == 0 {
+                        return;
+                    }
                 }
+                tokio::time::sleep(LATE).await;
+                gate.open();
             });
         }
         Fault::Odd(Oddity::RefusesWhatItDid) => {

@@ -55,7 +55,7 @@ pub use sessions::{Against, Plan, Recording, record as record_session};
 use tokio::time::Instant;
 pub use truth::Judged;
 use waybill_bundle::BundleError;
-use waybill_plugin::{Meter, PluginError};
+use waybill_plugin::PluginError;
 use waybill_remote::{ConnectError, RemoteError};
 use waybill_simulated::SimulatedError;
 use waybill_spool::SpoolError;
@@ -223,7 +223,7 @@ async fn rehearse_case(
     let runner = loaded.runner(case.clone())?;
     let sessions = sessions.iter().filter(|session| session.header.case == case.name && options.sessions());
     let sessions: Vec<&Session> = sessions.collect();
-    let meter = Meter::default();
+    let meter = runner.meter();
     let mut checked = checks::check(&runner, &runner.destination(0, "", meter.clone()), options.bless).await?;
     let mut measured = meter.calls();
     let (mut faults, mut replayed) = (Vec::new(), Vec::new());

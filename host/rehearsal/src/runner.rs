@@ -36,6 +36,12 @@ use super::truth::Truth;
 pub(super) const FIRST_ATTEMPT: Uuid = Uuid::from_u128(0x0000_a77e_0000_7000_8000_0000_0000_0001);
 const JOB: Uuid = Uuid::from_u128(0x0000_0a0b_0000_7000_8000_0000_0000_0001);
 
+/// The time for any step with the simulated server. Only a busy machine makes it late, and that is no fault of a bundle.
+/// It is below the default of `call_seconds`, as a host's own timeouts are.
+const PATIENCE: Duration = Duration::from_secs(100);
+/// How long the host waits for the reply that never comes: at first, and each time that this proves too short for the others.
+const SILENCES: [Duration; 3] = [Duration::from_secs(2), Duration::from_secs(8), Duration::from_secs(32)];
+
 /// What all deliveries of one case share.
 pub(super) struct CaseRunner {
     pub bundle: Arc<Bundle>,
@@ -116,12 +122,45 @@ impl CaseRunner {
         destination.with_calendar(self.case.calendar.clone()).for_job(self.case.inputs.clone())
     }
 
+    /// A meter for calls of this case.
+    pub fn meter(&self) -> Meter {
+        Meter::with_compute_limit(self.case.compute_limit)
+    }
+
     /// The file of the set that has this name, if the case is about a set.
     pub fn member(&self, name: &str) -> Option<KeptBytes> {
         self.members.get()?.iter().find(|file| file.name == name).cloned()
     }
 
     pub async fn run(&self, fault: Fault, expected: &FileFacts) -> Result<(Run, UsedServer), RehearsalError> {
+        let silences: &[Duration] = if fault == Fault::Odd(Oddity::NeverAnswers) { &SILENCES } else { &[] };
+        self.run_within(fault, expected, silences).await
+    }
+
+    /// Makes the delivery with each of these times for a reply, until it gets as far as its fault, or cannot have been ended
+    /// by that time.
+    pub async fn run_within(
+        &self,
+        fault: Fault,
+        expected: &FileFacts,
+        times: &[Duration],
+    ) -> Result<(Run, UsedServer), RehearsalError> {
+        let mut times = times.iter().copied();
+        loop {
+            let time = times.next().unwrap_or(PATIENCE);
+            let (run, server) = self.run_once(fault, expected, time).await?;
+            if run.occurred || run.took < time || time == PATIENCE {
+                return Ok((run, server));
+            }
+        }
+    }
+
+    async fn run_once(
+        &self,
+        fault: Fault,
+        expected: &FileFacts,
+        reply_within: Duration,
+    ) -> Result<(Run, UsedServer), RehearsalError> {
         let began = Instant::now();
         let contract = &self.bundle.manifest.contract;
         let job = job(&self.case, Uuid::new_v4());
@@ -147,9 +186,8 @@ impl CaseRunner {
         let placed = injection::place(fault, &scene);
         injection::apply_concessions(&server, contract, &names);
 
-        let meter = Meter::default();
-        let limits = limits(fault);
-        let sessions = SessionCache::new(limits, Duration::from_secs(60));
+        let meter = self.meter();
+        let sessions = SessionCache::new(limits(reply_within), PATIENCE);
         let work = AttemptContext {
             job,
             bundle: Arc::clone(&self.bundle),
@@ -182,7 +220,7 @@ impl CaseRunner {
             kept.concluded.clone().unwrap_or(Outcome::Nothing { why: "the attempt did not finish".to_owned() });
         let later = match &kept.expected {
             Some(expected) if wants_a_later_look(fault, &concluded) => {
-                let session = waybill_remote::Session::open(&work.destination.account(), &limits).await?;
+                let session = waybill_remote::Session::open(&work.destination.account(), &limits(PATIENCE)).await?;
                 let later = later::look(&work, &record, expected, &session).await;
                 session.close().await;
                 Some(later)
@@ -225,8 +263,8 @@ impl CaseRunner {
         injection::hide(server, &self.case);
         injection::apply_concessions(server, &self.bundle.manifest.contract, &names);
         let record = MemoryRecord::new(|| 0, RecordFaults::default(), used.proof.clone(), None);
-        let (record, meter) = (Arc::new(record.sending(Some(file.clone()))), Meter::default());
-        let sessions = SessionCache::new(SessionLimits::default(), Duration::from_secs(60));
+        let (record, meter) = (Arc::new(record.sending(Some(file.clone()))), self.meter());
+        let sessions = SessionCache::new(limits(PATIENCE), PATIENCE);
         let work = AttemptContext {
             job,
             bundle: Arc::clone(&self.bundle),
@@ -257,7 +295,7 @@ impl CaseRunner {
         self.make_directories(&server, names)?;
         injection::hide(&server, &self.case);
         let destination = self.destination(server.port(), server.host_key(), Meter::default());
-        let session = waybill_remote::Session::open(&destination.account(), &SessionLimits::default()).await?;
+        let session = waybill_remote::Session::open(&destination.account(), &limits(PATIENCE)).await?;
         let scratch = ScratchNames::mint(&self.bundle.manifest.names.temporary, &expected.name)
             .map_err(|error| RehearsalError::Names { why: error.to_string() })?;
         let proof = remote::prove(&session, &scratch).await?;
@@ -380,12 +418,13 @@ fn wants_a_later_look(fault: Fault, concluded: &Outcome) -> bool {
     }
 }
 
-/// The host's usual timeouts, shortened if the server never replies.
-fn limits(fault: Fault) -> SessionLimits {
-    let usual = SessionLimits::default();
-    if fault == Fault::Odd(Oddity::NeverAnswers) {
-        let short = Duration::from_secs(2);
-        return SessionLimits { request: short, stall: short, ..usual };
+fn limits(reply_within: Duration) -> SessionLimits {
+    SessionLimits {
+        connect: PATIENCE,
+        request: reply_within,
+        stall: reply_within,
+        keepalive: PATIENCE,
+        inactivity: PATIENCE * 6,
+        ..SessionLimits::default()
     }
-    usual
 }

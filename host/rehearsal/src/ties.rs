@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use waybill_bundle::AnswerTerms;
-use waybill_plugin::{Meter, build_preview};
+use waybill_plugin::build_preview;
 use waybill_rules::answers::TieBy;
 use waybill_rules::job::quotes::stems;
 
@@ -24,7 +24,7 @@ pub(super) struct Quotable {
 /// Builds and names the files of a case. One that cannot be built has none, and its own checks say why.
 pub(super) async fn of_case(runner: &CaseRunner) -> Vec<Quotable> {
     let CaseRunner { bundle, case, spool, .. } = runner;
-    let (destination, job) = (runner.destination(0, "", Meter::default()), runner::job(case, runner::FIRST_ATTEMPT));
+    let (destination, job) = (runner.destination(0, "", runner.meter()), runner::job(case, runner::FIRST_ATTEMPT));
     let Ok(built) = build_preview(bundle, &destination, &job, spool, bundle.manifest.limits.output_bytes()).await
     else {
         return Vec::new();

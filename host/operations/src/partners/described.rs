@@ -1,10 +1,11 @@
 //! A bundle in people's words: what was agreed, what it is made of, and what is wrong with it.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use serde::Serialize;
 use waybill_bundle::{AnswerTerms, Limits, Manifest, Member, MemberContent, Split};
-use waybill_plugin::ExaminedBundle;
+use waybill_plugin::{Destination, ExaminedBundle};
 use waybill_rules::job::contract::{Contract, SmallExportRule};
 use waybill_rules::job::names::NamePattern;
 
@@ -21,6 +22,8 @@ pub struct Described {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answers: Option<AnswerTerms>,
     pub components: Vec<Component>,
+    /// Empty if there is no `destinations.toml`, or if it has a fault.
+    pub destinations: Vec<DescribedDestination>,
     /// Settings that are allowed, but usually a mistake.
     pub notes: Vec<String>,
     pub problems: Vec<String>,
@@ -35,6 +38,35 @@ pub struct Component {
     /// The version of the plugin interface that the component was built for.
     pub version: Option<&'static str>,
     pub imports: Vec<String>,
+}
+
+/// One destination as a host reads it, without any text that might be a secret.
+#[derive(Debug, Serialize)]
+pub struct DescribedDestination {
+    pub name: String,
+    /// Where its files go, with the defaults filled in.
+    pub endpoint: String,
+    /// The names that its queries take from a job's scope.
+    pub parameters: Vec<String>,
+    /// Each key of its entry, such as `schedule.daily.cron`, with the value that the audit would show.
+    pub keys: BTreeMap<String, String>,
+}
+
+impl DescribedDestination {
+    fn of(destination: &Destination) -> Self {
+        let version = destination.version();
+        let mut keys = version.description.clone();
+        // The rest is about the manifest and the components, such as `builder component`.
+        let is_of_entry =
+            |key: &str| key.split('.').next().is_some_and(|first| first != "partner" && !first.contains(' '));
+        keys.retain(|key, _| is_of_entry(key));
+        Self {
+            name: destination.name.clone(),
+            endpoint: destination.endpoint.to_string(),
+            parameters: version.parameters.clone(),
+            keys,
+        }
+    }
 }
 
 pub fn describe(examined: &ExaminedBundle) -> Described {
@@ -56,6 +88,7 @@ pub fn describe(examined: &ExaminedBundle) -> Described {
                 imports: component.imports.clone(),
             })
             .collect(),
+        destinations: examined.destinations.iter().map(DescribedDestination::of).collect(),
         notes: examined.manifest.as_ref().map(Manifest::notes).unwrap_or_default(),
         problems: examined.problems.iter().map(ToString::to_string).collect(),
     }
@@ -94,6 +127,15 @@ impl Described {
                 line("", &format!("built for waybill:partner {version}"));
             }
             line("", &format!("imports {}", imported(&component.imports)));
+        }
+        for DescribedDestination { name, endpoint, parameters, keys } in &self.destinations {
+            line("delivers to", &format!("{name}: {endpoint}"));
+            for (key, value) in keys {
+                line("", &format!("{key} = {value}"));
+            }
+            if !parameters.is_empty() {
+                line("", &format!("its queries take the parameters {}", parameters.join(", ")));
+            }
         }
         for (index, note) in self.notes.iter().enumerate() {
             line(if index == 0 { "notes" } else { "" }, note);
@@ -137,7 +179,7 @@ fn member_in_words(member: &Member) -> String {
 fn imported(imports: &[String]) -> String {
     let (wasi, mut named): (Vec<&str>, Vec<&str>) =
         imports.iter().map(String::as_str).partition(|name| name.starts_with("wasi:"));
-    let runtime = format!("{} WASI interfaces for its runtime, which do nothing here", wasi.len());
+    let runtime = format!("{} WASI interfaces for its runtime, which reach nothing outside the sandbox", wasi.len());
     named.extend((!wasi.is_empty()).then_some(runtime.as_str()));
     if named.is_empty() { "nothing".to_owned() } else { named.join(", ") }
 }
@@ -244,7 +286,8 @@ mod tests {
     #[test]
     fn a_runtimes_wasi_is_told_in_few_words() {
         let names = ["waybill:partner/log@0.2.0", "wasi:cli/stdin@0.2.9", "wasi:io/poll@0.2.9"].map(str::to_owned);
-        let told = "waybill:partner/log@0.2.0, 2 WASI interfaces for its runtime, which do nothing here";
+        let told =
+            "waybill:partner/log@0.2.0, 2 WASI interfaces for its runtime, which reach nothing outside the sandbox";
         assert_eq!(imported(&names), told);
         assert_eq!((imported(&names[..1]).as_str(), imported(&[]).as_str()), ("waybill:partner/log@0.2.0", "nothing"));
     }

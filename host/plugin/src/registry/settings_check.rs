@@ -82,30 +82,34 @@ impl Bundle {
     }
 
     /// What the plugins have against the manifest's own options, as every destination would get them that overrides
-    /// none. A fault that an operator's additions could cure, such as a missing setting, is not reported.
-    pub fn check_options<'a>(&'a self, texts: &'a DocumentTexts) -> BoxFuture<'a, Result<(), BundleFault>> {
+    /// none. A fault that an operator's additions could cure, such as a missing setting, is returned as a sentence.
+    pub fn check_options<'a>(&'a self, texts: &'a DocumentTexts) -> BoxFuture<'a, Result<Vec<String>, BundleFault>> {
         Box::pin(async move {
             let destination = self.sample_destination(Meter::default());
             let is_set = |name: &str| self.manifest.options.contains_key(name);
+            let mut faults = Vec::from_iter(try_settings(self, &destination).await.err());
+            // A missing setting ends that check early, and must not hide a wrong one.
             let has_members = !self.manifest.members().is_empty();
             for plugin in Part::ALL.into_iter().filter(|_| !has_members).filter_map(|part| plugin(self, part)) {
-                match try_plugin(self, plugin, &destination).await {
-                    Err((name, what)) if is_set(&name) => return Err(texts.setting_fault(0, &name, what)),
-                    Ok(()) | Err(_) => {}
-                }
+                faults.extend(try_plugin(self, plugin, &destination).await.err());
             }
             for (position, member) in self.manifest.members().iter().enumerate() {
-                match try_member(self, &destination, member).await {
-                    Err((name, what)) if member.options.contains_key(&name) => {
-                        return Err(texts.member_fault(position, &name, about(member, &what)));
-                    }
-                    Err((name, what)) if is_set(&name) => {
-                        return Err(texts.setting_fault(0, &name, about(member, &what)));
-                    }
-                    Ok(()) | Err(_) => {}
+                let Err((name, what)) = try_member(self, &destination, member).await else { continue };
+                if member.options.contains_key(&name) {
+                    return Err(texts.member_fault(position, &name, about(member, &what)));
+                }
+                faults.push((name, about(member, &what)));
+            }
+            let mut curable = Vec::new();
+            for (name, what) in faults {
+                if is_set(&name) {
+                    return Err(texts.setting_fault(0, &name, what));
+                }
+                if !curable.contains(&what) {
+                    curable.push(what);
                 }
             }
-            Ok(())
+            Ok(curable)
         })
     }
 

@@ -9,11 +9,12 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use wasmtime::{Engine, PoolConcurrencyLimitError, Store, Trap};
+use wasmtime::{Engine, PoolConcurrencyLimitError, Store, Trap, UpdateDeadline};
 
 use crate::sandbox::bindings::types::Failure;
 use crate::sandbox::call_error::{CallError, Fault, HostTrap, LimitKind};
 use crate::sandbox::component::one_line;
+use crate::sandbox::engine::TICK;
 use crate::sandbox::exception::exception_first;
 use crate::sandbox::reported::bounded_lines;
 use crate::sandbox::source_wait::SourceWait;
@@ -36,8 +37,26 @@ pub(crate) fn store(engine: &Engine, state: State) -> Store<State> {
     store.set_hostcall_fuel(HOST_CALL_BYTES);
     store.set_max_component_handles(HANDLES);
     store.set_epoch_deadline(1);
-    store.epoch_deadline_async_yield_and_update(1);
+    match store.data().usage.compute_limit() {
+        None => store.epoch_deadline_async_yield_and_update(1),
+        Some(limit) => limit_computing(&mut store, limit),
+    }
     store
+}
+
+/// Counts the ticks in which the plugin runs. A wait for the host or for the processor costs one tick, however long it is.
+fn limit_computing(store: &mut Store<State>, limit: Duration) {
+    let mut computed = Duration::ZERO;
+    store.epoch_deadline_callback(move |_| {
+        computed += TICK;
+        if computed > limit {
+            let seconds = limit.as_secs();
+            return Err(wasmtime::Error::msg(format!(
+                "it was still computing after {seconds} s, as in an endless loop"
+            )));
+        }
+        Ok(UpdateDeadline::Yield(1))
+    });
 }
 
 /// How long a call may take, and what else may end it.

@@ -15,7 +15,7 @@ use crate::sandbox::call_error::{HostTrap, LimitKind};
 use crate::sandbox::measure::Usage;
 
 /// The longest time that a plugin computes before it yields.
-const TICK: Duration = Duration::from_millis(10);
+pub(crate) const TICK: Duration = Duration::from_millis(10);
 /// The most elements in all tables of one call. JavaScript's engine, the largest seen, starts with 7,690.
 const TABLE_ELEMENTS: usize = 100_000;
 /// The most core instances, memories or tables in one call. A JavaScript or Python plugin needs about ten.
@@ -105,6 +105,8 @@ pub(crate) fn start() -> Result<Engine, PluginError> {
 #[derive(Debug)]
 pub(crate) struct Consumption {
     memory_bytes: usize,
+    /// The files in the scratch directory, which share the limit with the memories.
+    file_bytes: usize,
     memory_limit_bytes: usize,
     table_elements: usize,
     usage: Usage,
@@ -112,7 +114,38 @@ pub(crate) struct Consumption {
 
 impl Consumption {
     pub(crate) fn new(memory_limit_bytes: usize, usage: Usage) -> Self {
-        Self { memory_bytes: 0, memory_limit_bytes, table_elements: 0, usage }
+        Self { memory_bytes: 0, file_bytes: 0, memory_limit_bytes, table_elements: 0, usage }
+    }
+
+    pub(crate) fn grow_files(&mut self, bytes: usize) -> Result<(), HostTrap> {
+        let file_bytes = self.file_bytes.saturating_add(bytes);
+        self.admit(self.memory_bytes, file_bytes)
+    }
+
+    pub(crate) fn shrink_files(&mut self, bytes: usize) {
+        self.file_bytes = self.file_bytes.saturating_sub(bytes);
+    }
+
+    /// Records these sizes, unless together they exceed the limit.
+    fn admit(&mut self, memory_bytes: usize, file_bytes: usize) -> Result<(), HostTrap> {
+        let total = memory_bytes.saturating_add(file_bytes);
+        if total > self.memory_limit_bytes {
+            let files = match file_bytes.div_ceil(1 << 20) {
+                0 => String::new(),
+                mib => format!(", of which {mib} MiB for files in /tmp"),
+            };
+            return Err(HostTrap::Limit {
+                limit: LimitKind::Memory,
+                detail: format!(
+                    "it requested {} MiB{files}, but memory_mib is {} under [limits] in partner.toml",
+                    total.div_ceil(1 << 20),
+                    self.memory_limit_bytes >> 20
+                ),
+            });
+        }
+        (self.memory_bytes, self.file_bytes) = (memory_bytes, file_bytes);
+        self.usage.memory(total);
+        Ok(())
     }
 }
 
@@ -120,19 +153,7 @@ impl Consumption {
 impl ResourceLimiter for Consumption {
     fn memory_growing(&mut self, current: usize, desired: usize, _maximum: Option<usize>) -> wasmtime::Result<bool> {
         let total = self.memory_bytes.saturating_add(desired.saturating_sub(current));
-        if total > self.memory_limit_bytes {
-            return Err(HostTrap::Limit {
-                limit: LimitKind::Memory,
-                detail: format!(
-                    "it requested {} MiB, but memory_mib is {} under [limits] in partner.toml",
-                    total.div_ceil(1 << 20),
-                    self.memory_limit_bytes >> 20
-                ),
-            }
-            .into());
-        }
-        self.memory_bytes = total;
-        self.usage.memory(total);
+        self.admit(total, self.file_bytes)?;
         Ok(true)
     }
 

@@ -18,6 +18,7 @@ const REQUESTS: usize = 200;
 #[derive(Debug, Clone, Default)]
 pub struct Meter {
     calls: Arc<Mutex<Vec<CallMeasurement>>>,
+    compute_limit: Option<Duration>,
 }
 
 /// The measurements of one finished call.
@@ -26,7 +27,7 @@ pub struct CallMeasurement {
     /// `build`, `final-name`, `baseline`, `deliver`, `observe`.
     pub call: &'static str,
     pub took: Duration,
-    /// Linear memory at its peak; it never shrinks within a call.
+    /// The peak of linear memory and scratch files together.
     pub memory_bytes: u64,
     /// How often each function of the host was called.
     pub host_calls: BTreeMap<&'static str, u64>,
@@ -46,6 +47,11 @@ pub struct PluginRequest {
 }
 
 impl Meter {
+    /// A meter that ends each call which computes for longer than this. Waiting does not count.
+    pub fn with_compute_limit(compute_limit: Option<Duration>) -> Self {
+        Self { compute_limit, ..Self::default() }
+    }
+
     /// The calls measured so far, in the order in which they ended.
     pub fn calls(&self) -> Vec<CallMeasurement> {
         locked(&self.calls).clone()
@@ -64,9 +70,14 @@ impl Usage {
         Self { so_far: Arc::new(Mutex::new(CallMeasurement { call, ..CallMeasurement::default() })), meter }
     }
 
+    pub(crate) fn compute_limit(&self) -> Option<Duration> {
+        self.meter.as_ref()?.compute_limit
+    }
+
     pub(crate) fn memory(&self, bytes: usize) {
         if self.meter.is_some() {
-            locked(&self.so_far).memory_bytes = bytes as u64;
+            let mut so_far = locked(&self.so_far);
+            so_far.memory_bytes = so_far.memory_bytes.max(bytes as u64);
         }
     }
 

@@ -10,6 +10,7 @@
 //! serial = 17                             # its serial number; 1 by default
 //! time_zone = "Europe/Berlin"             # the destination's
 //! repeatable = true                       # false: no two builds are the same, even before the host encrypts them
+//! compute_seconds = 10                    # a call that computes for longer is taken for an endless loop
 //! last = "golden/last-week.csv"           # the previous delivery, still there under the same name
 //!
 //! [calendar]                              # as in destinations.toml; its file is relative to the bundle
@@ -51,8 +52,10 @@
 //! Paths are relative to `tests/`. An unknown key is a fault, and every fault comes with its file and line.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::Deserialize;
 use time::OffsetDateTime;
@@ -79,6 +82,8 @@ pub(super) struct Case {
     /// The file to deliver, where the bundle has no builder.
     pub file: Option<Arc<[u8]>>,
     pub repeatable: bool,
+    /// How long one call of a plugin may compute.
+    pub compute_limit: Option<Duration>,
     /// The job's serial number, and its file once that is in the spool.
     pub inputs: waybill_plugin::JobInputs,
     pub time_zone: Option<Zone>,
@@ -198,6 +203,7 @@ struct Written {
     file: Option<Spanned<String>>,
     #[serde(default = "yes")]
     repeatable: bool,
+    compute_seconds: Option<NonZeroU32>,
     #[serde(default)]
     scope: BTreeMap<String, Spanned<toml::Value>>,
     #[serde(default)]
@@ -357,6 +363,7 @@ fn read(tests: &Path, path: &Path) -> Result<Case, CaseFault> {
         golden,
         file: ready.map(Arc::from),
         repeatable: written.repeatable,
+        compute_limit: written.compute_seconds.map(|seconds| Duration::from_secs(seconds.get().into())),
         inputs: waybill_plugin::JobInputs { serial: Some(written.serial.unwrap_or(1).into()), file: None },
         time_zone: written.time_zone,
         calendar,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use waybill_attempt::{self as attempt, AttemptContext, AttemptRecord, SharedResources, StopSignal};
-use waybill_plugin::{CallMeasurement, Meter};
+use waybill_plugin::CallMeasurement;
 use waybill_remote::recorded::{self, ReplayDifference};
 use waybill_remote::{self as remote, ScratchNames, SessionCache, SessionLimits};
 use waybill_rules::job::evidence::{Answer, Evidence};
@@ -44,7 +44,7 @@ pub(super) async fn play(
         .map_err(|error| RehearsalError::Names { why: error.to_string() })?;
     let proof = remote::prove(&over, &scratch).await.map_err(RehearsalError::NotProven)?;
 
-    let meter = Meter::default();
+    let meter = runner.meter();
     // The plugin is not told the server's real address.
     let destination = runner.destination(0, "", meter.clone());
     let sessions = SessionCache::new(SessionLimits::default(), IDLE);

@@ -12,13 +12,17 @@ use super::sources::outdated;
 use crate::cli::output::{Ended, Output};
 
 pub(super) const HELP: &str = "Example:\n  waybill plugin inspect partners/northwind\n\n\
-destinations.toml is checked too, if there is one; otherwise the plugins judge the manifest's options. Which queries and columns the plugins read is \
+destinations.toml is checked and shown too, if there is one; texts that might hold a secret, such as queries and settings, appear as \
+their digests. Without that file, the plugins judge the manifest's options. Which queries and columns the plugins read is \
 up to the plugins and not checked here: use `waybill plugin test` for those.\n\n\
 Exit code 0: a host would serve it; 3: no such directory; 4: a host would refuse it.";
 
 /// Says what an inspection cannot find out.
 const UNKNOWN: &str =
     "\nNot checked: the queries and columns that the plugins read. `waybill plugin test` checks those.";
+
+/// Introduces a fault that the operator may still cure.
+const UNLESS: &str = "a host would refuse it, unless the settings in destinations.toml cure this";
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Inspect {
@@ -60,7 +64,10 @@ impl Inspect {
             if let Some(bundle) = loaded.as_ref().ok().filter(|_| !operated) {
                 let texts =
                     DocumentTexts { manifest: read_text(&directory, MANIFEST_FILE)?, destinations: String::new() };
-                described.problems.extend(bundle.check_options(&texts).await.err().map(|fault| fault.to_string()));
+                match bundle.check_options(&texts).await {
+                    Ok(curable) => warnings.extend(curable.iter().map(|what| format!("{UNLESS}: {what}"))),
+                    Err(fault) => described.problems.push(fault.to_string()),
+                }
             }
             described.problems.extend(loaded.err().map(|refused| refused.fault.to_string()));
         }

@@ -32,7 +32,7 @@ Examples:
   waybill plugin test partners/northwind --watch        # build and test quickly after each change
   waybill plugin test partners/northwind --record their-test-server --against \"Northwind test\"
 
-DIR contains partner.toml, builder.wasm, destination.wasm (partner.toml can name others), and one file tests/NAME.toml per case:
+DIR contains partner.toml, the components that it names, and one file tests/NAME.toml per case:
 
   key = \"K-1001\"                           # the delivery key
   created_at = 2026-03-02T08:15:00Z        # when the job was created
@@ -40,6 +40,7 @@ DIR contains partner.toml, builder.wasm, destination.wasm (partner.toml can name
   golden = \"golden/contacts.csv\"           # the expected content, relative to tests/
   calendar.file = \"days-off.txt\"           # as in destinations.toml, and relative to the bundle
   repeatable = true                        # false if two builds differ, for example by encryption
+  compute_seconds = 10                     # a call that computes for longer is taken for an endless loop
   file = \"files/contacts.csv\"              # only for a bundle without a builder: the file to deliver
 
   [scope]                                  # the job's scope; put dates in quotes, as in JSON

@@ -5,8 +5,9 @@ use std::process::Output;
 
 use serde_json::Value;
 use waybill_tests::BundleDirectory;
-use waybill_tests::bundle_directory::{Tool, fault, wrong};
+use waybill_tests::bundle_directory::{Tool, fault, list, wrong};
 
+use super::npm_packages::{add_probe, check_probe};
 use super::onboarded::delivers;
 
 fn answer(output: &Output) -> anyhow::Result<Value> {
@@ -14,76 +15,54 @@ fn answer(output: &Output) -> anyhow::Result<Value> {
     serde_json::from_slice(&output.stdout).map_err(|error| anyhow::anyhow!("no answer ({error}): {said}"))
 }
 
-/// Creates a bundle, builds these of its parts, tests it, and drops it into the partners directory of a running host.
+/// Creates a bundle with these parts, builds it, tests it, and drops it into the partners directory of a running host.
 ///
-/// Building and compiling a part in JavaScript or Python takes most of a minute. So a part that is not named is taken
-/// from the tests' set-up, which has built the same source.
+/// Building and compiling a part in JavaScript or Python takes most of a minute, so only their builders go this way.
 async fn begin(language: &str, parts: &[&str]) -> anyhow::Result<()> {
     let bundle = BundleDirectory::empty()?;
-    let made = bundle.author("new", &["--language", language, "--json"])?;
+    let both: &[&str] = if parts.len() > 1 { &["--part", "both"] } else { &[] };
+    let made = bundle.author("new", &[&["--language", language, "--json"], both].concat())?;
     let document = answer(&made)?;
     assert_eq!((made.status.code(), document.get("outcome")), (Some(0), Some(&"Created".into())), "{document}");
+    assert!(list(&document, "files").len() <= 8 + 4 * parts.len(), "{document}");
 
-    for part in ["builder", "destination"].into_iter().filter(|part| !parts.contains(part)) {
-        std::fs::remove_dir_all(bundle.path().join(part))?;
-        bundle.component(part, &format!("{language}-{part}"))?;
+    if language == "rust" {
+        // As in a fresh checkout, and after an upgrade of the program.
+        std::fs::remove_dir_all(bundle.path().join(".waybill/waybill-guest/wit"))?;
+        bundle.write(".waybill/waybill-guest/src/lib.rs", "// Of an earlier release.")?;
     }
-    if language == "javascript" {
-        let (source, start) =
-            (String::from_utf8(bundle.read("builder/builder.js")?)?, "export function build(job, output) {");
-        bundle.write("builder/builder.js", &source.replace(start, &format!("{start}{PROBE}")))?;
+    if language == "typescript" {
+        add_probe(&bundle)?;
     }
-    let manifest = String::from_utf8(bundle.read("partner.toml")?)?;
-    let first = parts.first().unwrap_or(&"builder");
-    let pinned = |pin: &str| format!("{manifest}\n[{first}]\nfile = '{first}.wasm'\nsha256 = '{pin}' # ours\n");
-    bundle.write("partner.toml", &pinned(&"0".repeat(64)))?;
+    let mut pinned = String::from_utf8(bundle.read("partner.toml")?)?;
     let built = bundle.author("build", &["--json"])?;
     let document = answer(&built)?;
     assert_eq!((built.status.code(), document.get("outcome")), (Some(0), Some(&"Built".into())), "{document}");
-    let digest = document.pointer("/parts/0/sha256").and_then(Value::as_str).unwrap_or_default();
-    assert_eq!(String::from_utf8(bundle.read("partner.toml")?)?, pinned(digest), "the pin is not of what was built");
+    for digest in list(&document, "parts").iter().filter_map(|part| part.get("sha256")?.as_str()) {
+        pinned = pinned.replacen(&format!("\"{}\"", "0".repeat(64)), &format!("'{digest}'"), 1);
+        assert!(pinned.contains(digest), "{pinned}");
+    }
+    assert_eq!(String::from_utf8(bundle.read("partner.toml")?)?, pinned, "the pin is not of what was built");
     let files = document.get("parts").and_then(Value::as_array).into_iter().flatten();
     let files: Vec<_> = files.filter_map(|part| part.get("file")?.as_str()?.strip_suffix(".wasm")).collect();
     assert_eq!(files, parts);
     assert!(bundle.unfinished()?.is_empty(), "nothing is left beside the components");
-    let components = [bundle.read("builder.wasm")?, bundle.read("destination.wasm")?];
+    let components =
+        || parts.iter().map(|part| bundle.read(&format!("{part}.wasm"))).collect::<anyhow::Result<Vec<_>>>();
+    let first = components()?;
     let again = answer(&bundle.author("build", &["--json"])?)?;
     let unchanged = |part| again.pointer(&format!("/parts/{part}/unchanged")) == Some(&(language != "rust").into());
     assert!((0..parts.len()).all(unchanged), "{again}");
-    assert!(components == [bundle.read("builder.wasm")?, bundle.read("destination.wasm")?], "a host compiles it anew");
+    assert!(first == components()?, "a host compiles it anew");
 
     let tested = bundle.author("test", &["--json"])?;
     let report = answer(&tested)?;
     assert_eq!((wrong(&report), tested.status.code()), (Vec::new(), Some(0)), "{language}");
     assert_eq!(report.get("passed"), Some(&true.into()));
+    let inspected = answer(&bundle.author("inspect", &["--json"])?)?;
+    assert_eq!((inspected.get("outcome"), list(&inspected, "warnings")), (Some(&"Sound".into()), &[][..]));
     Box::pin(delivers(&bundle)).await?;
-    if language == "javascript" { has_randomness_and_the_jobs_clock(&bundle) } else { Ok(()) }
-}
-
-/// What the JavaScript builder writes for one key. It is part of the new bundle, because a second component would take a
-/// minute to build and compile.
-const PROBE: &str = "
-  if (job.deliveryKey === 'probe') {
-    const random = [Math.random(), crypto.randomUUID(), crypto.getRandomValues(new Uint32Array(16384)).slice(-4)];
-    output.write(new TextEncoder().encode([new Date().toISOString(), ...random].join('\\n')));
-    return { rows: 0n };
-  }";
-
-fn has_randomness_and_the_jobs_clock(bundle: &BundleDirectory) -> anyhow::Result<()> {
-    let case = "key = 'probe'\ncreated_at = 2026-03-02T08:15:00Z\nrepeatable = false\ngolden = 'golden/probe'";
-    bundle.write("tests/contacts.toml", case)?;
-    let build = || {
-        let tested = bundle.author("test", &["--fault", "plain", "--bless"])?;
-        assert!(tested.status.success(), "{}", String::from_utf8_lossy(&tested.stdout));
-        anyhow::Ok(String::from_utf8(bundle.read("tests/golden/probe")?)?)
-    };
-    let (first, second) = (build()?, build()?);
-    assert_eq!(first.lines().next(), Some("2026-03-02T08:15:00.000Z"));
-    let differing = first.lines().zip(second.lines()).filter(|(one, other)| one != other);
-    assert_eq!(differing.count(), 3, "{first}\n{second}");
-    let inspected = bundle.author("inspect", &[])?;
-    assert!(!String::from_utf8_lossy(&inspected.stderr).contains("without randomness"));
-    Ok(())
+    if language == "typescript" { check_probe(&bundle) } else { Ok(()) }
 }
 
 #[tokio::test]
@@ -92,13 +71,13 @@ async fn plg_07_plg_01_a_new_bundle_in_rust_builds_passes_and_delivers() -> anyh
 }
 
 #[tokio::test]
-async fn plg_07_plg_01_a_new_bundle_in_javascript_builds_passes_and_delivers() -> anyhow::Result<()> {
-    begin("javascript", &["builder"]).await
+async fn plg_07_plg_01_a_new_bundle_in_typescript_builds_with_packages_passes_and_delivers() -> anyhow::Result<()> {
+    begin("typescript", &["builder"]).await
 }
 
 #[tokio::test]
 async fn plg_07_plg_01_a_new_bundle_in_python_builds_passes_and_delivers() -> anyhow::Result<()> {
-    begin("python", &["destination"]).await
+    begin("python", &["builder"]).await
 }
 
 #[test]
@@ -134,26 +113,53 @@ fn a_bundle_in_the_working_directory_has_its_name() -> anyhow::Result<()> {
     Ok(())
 }
 
-#[test]
-fn half_a_bundle_says_what_is_missing() -> anyhow::Result<()> {
+/// Creates a bundle whose only plugin of its own is this part, and requires that it builds and passes as it stands.
+fn passes(language: &str, part: &str) -> anyhow::Result<()> {
     let bundle = BundleDirectory::empty()?;
-    let made = bundle.author("new", &["--language", "python", "--part", "destination", "--partner", "acme-2"])?;
+    let made = bundle.author("new", &["--language", language, "--part", part, "--partner", "acme-2"])?;
     let text = String::from_utf8_lossy(&made.stdout).into_owned();
-    assert_eq!(made.status.code(), Some(0), "{text}");
-    assert!(text.contains("add builder.wasm and remove `part` from partner.toml"), "{text}");
-    assert!(!bundle.path().join("builder").exists() && bundle.path().join("destination/destination.py").exists());
+    assert!(made.status.success() && text.contains(&format!(" is acme/{part}/")), "{text}");
+    assert!(!bundle.path().join("builder").exists());
     assert!(String::from_utf8(bundle.read("partner.toml")?)?.contains("partner = \"acme-2\""));
+    if language == "rust" {
+        // Earlier releases put the library among the author's files. Such a copy is used as it is.
+        std::fs::rename(bundle.path().join(".waybill/waybill-guest"), bundle.path().join("waybill-guest"))?;
+        let manifest = format!("{part}/Cargo.toml");
+        bundle.write(&manifest, &String::from_utf8(bundle.read(&manifest)?)?.replace(".waybill/", ""))?;
+    }
+    let built = answer(&bundle.author("build", &["--json"])?)?;
+    assert_eq!(built.get("outcome"), Some(&"Built".into()), "{language} {part}: {built}");
+    assert!(!bundle.path().join(".waybill/waybill-guest").exists());
+    let (code, report) = bundle.report(&["--fault", "plain,refused-put-create,cut-after-link"])?;
+    assert_eq!((code, wrong(&report)), (Some(0), Vec::new()), "{language} {part}: {report}");
     Ok(())
 }
 
-/// What is begun with one part builds and passes as it stands.
 #[test]
-fn plg_07_a_new_bundle_of_one_part_passes() -> anyhow::Result<()> {
-    for part in ["builder", "destination"] {
-        let bundle = BundleDirectory::empty()?;
-        bundle.author("new", &["--language", "rust", "--part", part])?;
-        let built = answer(&bundle.author("build", &["--json"])?)?;
-        assert_eq!(built["outcome"], "Built", "{part}: {built}");
+fn plg_07_a_new_destination_plugin_passes_with_a_built_in_builder() -> anyhow::Result<()> {
+    passes("rust", "destination")
+}
+
+#[test]
+#[ignore = "each takes a minute to build and compile; `make examples` runs it"]
+fn the_other_starts_in_javascript_and_python_pass() -> anyhow::Result<()> {
+    for language in ["javascript", "python"] {
+        passes(language, "destination")?;
+        passes(language, "answers")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn plg_07_half_a_bundle_passes_and_says_what_is_missing() -> anyhow::Result<()> {
+    for (part, case) in [
+        ("builder", "settings.query = 'two'\nrows.two = 'rows/two.jsonl'"),
+        ("destination", "settings.name = '{key}.csv'\nfile = 'rows/two.jsonl'"),
+    ] {
+        let manifest = format!("part = '{part}'\nnames.final = '{{key}}.csv'");
+        let bundle = BundleDirectory::made(&manifest, &format!("key = 'K-1'\n{case}"), "sftp-destination")?;
+        let other = if part == "builder" { "destination.wasm" } else { "builder.wasm" };
+        std::fs::remove_file(bundle.path().join(other))?;
         let (code, report) = bundle.report(&["--fault", "plain"])?;
         assert_eq!((code, wrong(&report)), (Some(0), Vec::new()), "{part}: {report}");
         let delivered = fault(&report, "plain").get("concluded").and_then(Value::as_str);
@@ -169,14 +175,14 @@ fn plg_07_a_new_bundle_of_one_part_passes() -> anyhow::Result<()> {
 #[test]
 fn a_part_that_does_not_build_is_shown_and_leaves_the_old_components() -> anyhow::Result<()> {
     let bundle = BundleDirectory::empty()?;
-    bundle.author("new", &["--language", "javascript"])?;
+    bundle.author("new", &["--language", "javascript", "--part", "both"])?;
     bundle.write("builder.wasm", "of yesterday")?;
     bundle.write("builder/builder.js", "export function build(job, output) { return {{ }")?;
     let failed = bundle.author("build", &["--json"])?;
     let document = answer(&failed)?;
     assert_eq!((failed.status.code(), &document["part"]), (Some(4), &"builder".into()), "{document}");
     assert_eq!(document["why"], "builder/builder.js does not build");
-    assert!(document["said"].as_str().is_some_and(|said| said.contains("failed to parse")), "{document}");
+    assert!(document["said"].as_str().is_some_and(|said| said.contains("Unexpected token")), "{document}");
     let reason = document["reason"].as_str().unwrap_or_default();
     assert!(
         reason.contains("builder.js:1") && reason.contains("SyntaxError") && !reason.contains("    at "),
@@ -216,8 +222,11 @@ fn a_component_that_its_sources_would_not_make_is_warned_of() -> anyhow::Result<
     let missing = bundle.author("test", &[])?;
     let said = String::from_utf8_lossy(&missing.stdout).into_owned();
     assert!(missing.status.code() == Some(4) && said.contains("run `waybill plugin build DIR`"), "{said}");
+    // A component of the tests' set-up stands for the build.
     bundle.component("builder", "csv-builder")?;
-    bundle.component("destination", "sftp-destination")?;
+    let manifest = String::from_utf8(bundle.read("partner.toml")?)?.replace("sha256 =", "# sha256 =");
+    bundle.write("partner.toml", &manifest.replace("sender = \"our-account\"", "query = 'contacts'"))?;
+    assert!(bundle.author("test", &["--fault", "plain", "--bless"])?.status.success());
     for (old, warns) in [(false, false), (true, true)] {
         if old {
             let component = std::fs::File::options().write(true).open(bundle.path().join("builder.wasm"))?;

@@ -124,3 +124,18 @@ fn plg_06_a_parameter_that_the_builder_does_not_give_is_found() -> anyhow::Resul
     );
     Ok(())
 }
+
+/// The manifest's limits would let each of these run for a quarter of an hour or more.
+#[test]
+fn an_endless_loop_is_told_after_the_cases_time_and_only_once() -> anyhow::Result<()> {
+    let builder = misbehaving("", "compute_seconds = 1\n", "behaviour = 'loop'")?;
+    let case = format!("compute_seconds = 1\n{}", CASE.replace("[settings]\n", "[settings]\nbehaviour = 'loop'\n"));
+    let destination = BundleDirectory::made(MANIFEST, &case, "misbehaving-destination")?;
+    for bundle in [builder, destination] {
+        let (code, report) = bundle.report(&[])?;
+        let said = wrong(&report);
+        assert!(matches!(&said[..], [one] if one.contains("still computing after 1 s")), "{said:?}");
+        assert_eq!(code, Some(4));
+    }
+    Ok(())
+}

@@ -123,14 +123,16 @@ pub async fn delivers(bundle: &BundleDirectory) -> anyhow::Result<()> {
     assert_eq!(stands, ("Completed".to_owned(), None), "{}", told());
 
     // The partner finds what the bundle's own case expects, and what its importer starts on.
-    let name = format!("contacts-{}-K-1001.csv", row.try_get::<String, _>("day")?);
+    let extension = if bundle.path().join("builder").exists() { "txt" } else { "csv" };
+    let name = format!("contacts-{}-K-1001.{extension}", row.try_get::<String, _>("day")?);
     let mut there: Vec<(String, Vec<u8>)> = Vec::new();
     for entry in std::fs::read_dir(server.files().join("inbox"))? {
         let entry = entry?;
         there.push((entry.file_name().to_string_lossy().into_owned(), std::fs::read(entry.path())?));
     }
     there.sort();
-    let expected = [(name.clone(), bundle.read("tests/golden/contacts.csv")?), (format!("{name}.done"), Vec::new())];
+    let golden = bundle.read(&format!("tests/golden/contacts.{extension}"))?;
+    let expected = [(name.clone(), golden), (format!("{name}.done"), Vec::new())];
     assert_eq!(there, expected);
     assert_eq!(server.times_created(&format!("inbox/{name}"))?, 1);
     Ok(())

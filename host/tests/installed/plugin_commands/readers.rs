@@ -7,6 +7,8 @@ use std::process::{Command, Output, Stdio};
 use anyhow::Context as _;
 use waybill_tests::BundleDirectory;
 
+use super::onboarded::delivers;
+
 const MANIFEST: &str = "partner = 'acme'
 revision = 1
 builder.builtin = 'csv'
@@ -52,8 +54,8 @@ fn with_a_built_in_reader() -> anyhow::Result<BundleDirectory> {
     Ok(bundle)
 }
 
-#[test]
-fn a_new_reader_builds_and_passes_and_a_careless_one_fails() -> anyhow::Result<()> {
+#[tokio::test]
+async fn a_new_reader_builds_and_passes_and_a_careless_one_fails() -> anyhow::Result<()> {
     let bundle = BundleDirectory::empty()?;
     says(&bundle.author("new", &["--language", "rust", "--part", "answers"])?, 0, &["Created"]);
     // These lines let one build stand for a reader that crashes, and for one that guesses when a file is cut off.
@@ -69,10 +71,7 @@ fn a_new_reader_builds_and_passes_and_a_careless_one_fails() -> anyhow::Result<(
     says(&bundle.author("build", &[])?, 0, &["Built: answers.wasm"]);
     let tie = "\"K-1001\" is the key of inbox/contacts-20260302-K-1001.csv in the case contacts";
     says(&bundle.test(&["--fault", "plain"])?, 0, &[tie, "findings, cut off", "passed, 2 cases"]);
-    std::fs::copy(bundle.path().join("destinations.example.toml"), bundle.path().join("destinations.toml"))?;
-    let operators = String::from_utf8(bundle.read("destinations.toml")?)?;
-    let fingerprint = "replace this with the fingerprint that the partner confirmed";
-    bundle.write("destinations.toml", &operators.replace(fingerprint, &"A".repeat(43)))?;
+    Box::pin(delivers(&bundle)).await?;
     says(&bundle.author("inspect", &[])?, 0, &["answers answers.wasm", "findings@0.4.0", "fetches outbox/*.txt"]);
 
     bundle.write("tests/answers/crash.txt", "K-9|1|MAYBE|\nEND\n")?;
@@ -123,6 +122,26 @@ fn watching_repeats_the_test_after_a_change() -> anyhow::Result<()> {
     watching.kill().and_then(|()| watching.wait()).context("the watcher did not end")?;
     let second = second?;
     assert!(first.contains("FAILED") && second.contains("passed, 1 case"), "{first}\n{second}");
+    Ok(())
+}
+
+#[test]
+fn inspecting_shows_the_destinations_without_secrets_and_what_they_must_add() -> anyhow::Result<()> {
+    let bundle = with_a_built_in_reader()?;
+    bundle.write("partner.toml", &MANIFEST.replace("options.name = 'in/{key}.csv'", ""))?;
+    says(&bundle.author("inspect", &[])?, 0, &["would refuse it, unless", "the setting \"name\" is missing"]);
+    let settings = "[destination.settings]\nname = 'in/{key}.csv'\nnull = 'hunter2'";
+    let destinations = DESTINATIONS.replace("AS id'", "AS id, :day -- hunter2'") + settings;
+    bundle.write("destinations.toml", &destinations)?;
+    let (text, json) = (bundle.author("inspect", &[])?, bundle.author("inspect", &["--json"])?);
+    says(
+        &text,
+        0,
+        &["delivers to acme: /srv/acme", "queries.rows.url_env = ROWS", "settings.null =", "parameters day"],
+    );
+    let document: serde_json::Value = serde_json::from_slice(&json.stdout)?;
+    assert_eq!(document.pointer("/bundle/destinations/0/keys/path"), Some(&"/srv/acme".into()), "{document}");
+    assert!([text, json].iter().all(|output| !String::from_utf8_lossy(&output.stdout).contains("hunter2")));
     Ok(())
 }
 
