@@ -1,4 +1,4 @@
-"""Reads a workbook with openpyxl, and prints its sheet's name and then each cell as JSON: type, value, format and weight."""
+"""Reads a workbook with openpyxl, and prints its sheet's name and layout, and then each cell as JSON: type, value, format and weight."""
 
 import json
 import sys
@@ -24,4 +24,5 @@ rows = [
     ]
     for row in sheet.iter_rows()
 ]
-print(json.dumps({"sheet": sheet.title, "rows": rows}, default=str))
+layout = {"frozen_at": sheet.freeze_panes, "filter": sheet.auto_filter.ref}
+print(json.dumps({"sheet": sheet.title, **layout, "rows": rows}, default=str))

@@ -4,9 +4,9 @@
 //! holds what is served now. A [`Bundle`] is immutable and shared, so a running attempt keeps the components that it
 //! started with.
 //!
-//! A plugin gets no credential, socket, file or running clock, and before cutoff 2 it gets nothing with which it could
-//! write to the partner. What it returns is a report: this crate limits its size and proves nothing with it. No other
-//! crate uses wasmtime.
+//! A plugin gets no credential, socket or running clock, and none of the host's files. Before cutoff 2 it gets nothing
+//! with which it could write to the partner. What it returns is a report: this crate limits its size and proves nothing
+//! with it. No other crate uses wasmtime.
 
 mod answers;
 mod built_delivery;
@@ -21,7 +21,7 @@ mod rehearsed;
 mod sandbox;
 mod set;
 
-pub use answers::{AnswerError, AnswerReading};
+pub use answers::{AnswerError, AnswerKeys, AnswerReading};
 pub use built_delivery::{BuiltDelivery, build_delivery};
 pub use bundle::{BuiltFile, Bundle};
 pub use destination::Destination;

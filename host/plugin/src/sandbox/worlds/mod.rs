@@ -13,6 +13,7 @@ mod log;
 pub(crate) mod output;
 mod redaction;
 mod remote;
+mod scratch;
 pub(crate) mod source;
 pub(crate) mod wasi;
 
@@ -58,6 +59,7 @@ pub(crate) struct State {
     /// The fixed time that the plugin's clock shows: when the job was created.
     clock: OffsetDateTime,
     log: Log,
+    scratch: scratch::Scratch,
     redaction: Arc<RedactionSet>,
     /// Keywords and names that come from the host. They are not redacted, even if a row contains them.
     own: Vec<String>,
@@ -97,6 +99,7 @@ impl State {
             usage,
             clock,
             log: Log::new(identity),
+            scratch: scratch::Scratch::default(),
             redaction: Arc::default(),
             own: Vec::new(),
             source: None,

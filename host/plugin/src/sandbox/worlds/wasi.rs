@@ -1,8 +1,8 @@
 //! Stubs of WASI, which the standard libraries of Rust, Python and JavaScript import.
 //!
-//! The runtime gets no arguments, environment or directories. Its standard streams go to the log, so that authors see
-//! tracebacks. Any other function ends the call with a message that names it. The stubs give a plugin nothing that the
-//! plugin interface does not.
+//! The runtime gets no arguments or environment, and no directory but that of `scratch`. Its standard streams go to the
+//! log, so that authors see tracebacks. Any other function ends the call with a message that names it. The stubs let a
+//! plugin reach nothing that the plugin interface does not.
 //!
 //! The clock stands still at the job's creation time, so libraries that read it (for a log or an archive's header) give
 //! the same result in every call. Waiting on the clock is refused.
@@ -17,7 +17,7 @@ use wasmtime::StoreContextMut;
 use wasmtime::component::types::ComponentItem;
 use wasmtime::component::{Component, Linker, Resource, ResourceAny, ResourceType, Val};
 
-use super::State;
+use super::{State, scratch};
 use crate::sandbox::bindings::log::Level;
 use crate::sandbox::call_error::{HostTrap, LimitKind};
 use waybill_bundle::World;
@@ -57,12 +57,22 @@ pub(crate) fn define(linker: &mut Linker<State>, component: &Component, world: W
         let mut instance = linker.instance(import)?;
         for (function, item) in interface.exports(engine) {
             match item.ty {
-                ComponentItem::Resource(_) => instance.resource(function, ResourceType::host::<()>(), |_, _| Ok(()))?,
+                ComponentItem::Resource(_) => {
+                    instance.resource(function, ResourceType::host::<()>(), |mut store, number| {
+                        let state = store.data_mut();
+                        state.scratch.close(number, &mut state.consumption);
+                        Ok(())
+                    })?;
+                }
                 ComponentItem::ComponentFunc(_) => {
                     let asked = format!("{name}#{function}");
                     instance.func_new(function, move |mut store, _, arguments, results| {
                         let lent = release_handles(&mut store, arguments)?;
-                        let value = run_stub(&mut store, world, &asked, lent, arguments)?;
+                        let clock = store.data().clock;
+                        let value = match scratch::run(&mut store, &asked, &lent, arguments, || wall_clock(clock))? {
+                            Some(value) => value,
+                            None => run_stub(&mut store, world, &asked, lent.first().copied(), arguments)?,
+                        };
                         // A function without a result has no slot for one.
                         if let Some(result) = results.first_mut() {
                             *result = value;
@@ -86,9 +96,7 @@ fn run_stub(
     arguments: &[Val],
 ) -> wasmtime::Result<Val> {
     Ok(match asked {
-        "wasi:cli/environment#get-environment"
-        | "wasi:cli/environment#get-arguments"
-        | "wasi:filesystem/preopens#get-directories" => Val::List(Vec::new()),
+        "wasi:cli/environment#get-environment" | "wasi:cli/environment#get-arguments" => Val::List(Vec::new()),
         "wasi:cli/environment#initial-cwd"
         | "wasi:cli/terminal-stdin#get-terminal-stdin"
         | "wasi:cli/terminal-stdout#get-terminal-stdout"
@@ -136,22 +144,22 @@ fn run_stub(
                 World::Answers => "the partner's answer and a log",
             };
             return Err(wasmtime::Error::msg(format!(
-                "it called {asked}, which is not available to a plugin: it has {has}, but no file system, network, environment or running clock"
+                "it called {asked}, which is not available to a plugin: it has {has}, but no files outside /tmp, and no network, environment or running clock"
             )));
         }
     })
 }
 
-/// Releases the borrowed handles, as a call must before it returns, and returns the number of the first.
-fn release_handles(store: &mut StoreContextMut<'_, State>, arguments: &[Val]) -> wasmtime::Result<Option<u32>> {
-    let mut number = None;
+/// Releases the borrowed handles, as a call must before it returns, and returns their numbers.
+fn release_handles(store: &mut StoreContextMut<'_, State>, arguments: &[Val]) -> wasmtime::Result<Vec<u32>> {
+    let mut numbers = Vec::new();
     for argument in arguments {
         if let Val::Resource(handle) = argument {
             let handle = handle.try_into_resource::<()>(&mut *store)?;
-            number = number.or(Some(handle.rep()));
+            numbers.push(handle.rep());
         }
     }
-    Ok(number)
+    Ok(numbers)
 }
 
 fn stream(store: &mut StoreContextMut<'_, State>, number: u32) -> wasmtime::Result<Val> {

@@ -1,22 +1,91 @@
-//! Python: componentize-py, in the version of the part's requirements, in a virtual environment of its own.
+//! Python: componentize-py, in a virtual environment of its own.
+//!
+//! pip installs the part's requirements into a temporary directory, anew for each build, because they may be unpinned or
+//! name other files. The compiler starts from `python/entry.py`, which packs them into the component together with the
+//! standard library.
 
-use std::path::Path;
+mod requirements;
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
 use semver::Version;
 use tokio::process::Command;
 use waybill_bundle::World;
 
+use self::requirements::{Requirements, native_modules};
 use super::steps::{Fault, Steps, answers, end_of, says};
 use super::tools;
 
 /// Starts the compiler without its script. The script's first line holds its installation path, which breaks when a cache is moved.
 const COMPONENTIZE: &str = "import sys; from componentize_py import script; sys.exit(script())";
+/// The compiler's version, and the digests of its files.
+const COMPILER: &str = include_str!("../../../../../plugins/python/requirements.txt");
+const ENTRY: &str = include_str!("python/entry.py");
+/// What a component depends on, apart from its sources.
+pub(super) const OPTIONS: [&str; 2] = [COMPILER, ENTRY];
+const ENTRY_MODULE: &str = "waybill_entry";
+const PIP_INSTALL: [&str; 5] = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check"];
 
 /// The oldest Python that the plugins of `plugin new` support.
 const OLDEST: Version = Version::new(3, 10, 0);
 const VERSION: &str = "import sys; print('%d.%d.%d' % sys.version_info[:3])";
 
 pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, tools: &Path, into: &Path) -> Result<(), Fault> {
+    check_python().await?;
+    let sources = bundle.join(part.name());
+    let file = sources.join("requirements.txt");
+    let text = std::fs::read(&file).and_then(waybill_rules::text::from_file);
+    let requirements = Requirements::parse(&text.with_context(|| format!("{} cannot be read", file.display()))?);
+    let work = tempfile::tempdir().context("no temporary directory can be created")?;
+    let environment = compiler(steps, tools, work.path(), requirements.compiler.as_deref()).await?;
+    let python = environment.join("bin/python");
+
+    let (packages, entry) = (work.path().join("packages"), work.path().join("entry"));
+    for directory in [&packages, &entry] {
+        std::fs::create_dir(directory).with_context(|| format!("{} cannot be created", directory.display()))?;
+    }
+    if !requirements.others.is_empty() {
+        // The author's own file is better, because pip's messages name it and it may name files next to it.
+        let file = match requirements.compiler {
+            None => file,
+            Some(_) => written(work.path(), "requirements.txt", &requirements.others)?,
+        };
+        let mut pip = Command::new(&python);
+        pip.current_dir(&sources).args(PIP_INSTALL).args(["--no-compile", "--prefer-binary", "--target"]);
+        pip.arg(&packages).arg("-r").arg(file);
+        if let Some(said) = steps.run(&format!("installing the {}'s packages", part.noun()), &mut pip).await? {
+            return Err(Fault::Sources { what: format!("pip cannot install {}/requirements.txt", part.name()), said });
+        }
+    }
+    let native = native_modules(&packages).context("the installed packages cannot be read")?;
+    warn_of_native_code(steps, &native);
+    // A JSON object of strings is a dictionary in Python too.
+    let start = format!("{ENTRY}\n\nWitWorld = start(\"{}\", {})\n", part.name(), serde_json::json!(native));
+    written(&entry, &format!("{ENTRY_MODULE}.py"), &start)?;
+
+    let mut componentize = Command::new(python);
+    componentize
+        .current_dir(&sources)
+        .env("PYTHONDONTWRITEBYTECODE", "1")
+        // The compiler would otherwise search through all packages of the machine's Python.
+        .env("VIRTUAL_ENV", &environment)
+        .args(["-c", COMPONENTIZE, "--quiet", "--wit-path"])
+        .arg(bundle.join("wit"))
+        .args(["--world", part.name(), "componentize", ENTRY_MODULE, "--output"])
+        .arg(into);
+    // `entry.py` relies on this order.
+    for directory in [Path::new("."), &packages, &entry] {
+        componentize.arg("--python-path").arg(directory);
+    }
+    match steps.run(&format!("building the {} from Python", part.noun()), &mut componentize).await? {
+        None => Ok(()),
+        Some(said) => Err(Fault::Sources { what: format!("{}/{0}.py does not build", part.name()), said }),
+    }
+}
+
+async fn check_python() -> Result<(), Fault> {
     let Some(version) = says("python3", &["-c", VERSION]).await else {
         return Err(anyhow::anyhow!(
             "Python 3 with venv and pip was not found: install it (on Debian, the packages python3 and python3-venv)"
@@ -35,8 +104,13 @@ pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, tools: &Pat
         )
         .into());
     }
-    let sources = bundle.join(part.name());
-    let lock = sources.join("requirements.txt");
+    Ok(())
+}
+
+/// The virtual environment with the compiler. A version that the author has `pinned` replaces ours.
+async fn compiler(steps: &Steps, tools: &Path, work: &Path, pinned: Option<&str>) -> Result<PathBuf, Fault> {
+    let ours = Requirements::parse(COMPILER).compiler;
+    let lock = written(work, "compiler.txt", pinned.filter(|_| pinned != ours.as_deref()).unwrap_or(COMPILER))?;
     let directory = tools::ready(tools, "python", &lock, async |directory| {
         let what = "installing the Python compiler (only once)";
         let environment = directory.join("venv");
@@ -46,30 +120,31 @@ pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, tools: &Pat
             return Err(anyhow::anyhow!("python3 -m venv failed:\n{said}").into());
         }
         let mut pip = Command::new(environment.join("bin/python"));
-        pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--require-hashes", "-r"])
-            .arg(&lock);
+        pip.args(PIP_INSTALL).args(["--require-hashes", "-r"]).arg(&lock);
         match steps.run(what, &mut pip).await? {
             None => Ok(()),
-            Some(said) => Err(anyhow::anyhow!("pip could not install {}:\n{}", lock.display(), end_of(&said)).into()),
+            Some(said) => {
+                let next =
+                    pinned.map_or("", |_| "\nTo use the tested version, remove componentize-py from requirements.txt.");
+                Err(anyhow::anyhow!("pip could not install componentize-py:\n{}{next}", end_of(&said)).into())
+            }
         }
     })
     .await?;
-    if !directory.join("venv/bin/componentize-py").exists() {
-        return Err(Fault::Sources {
-            what: format!("{} does not contain componentize-py", lock.display()),
-            said: String::new(),
-        });
+    Ok(directory.join("venv"))
+}
+
+/// This is no error, because many packages fall back on Python. One that cannot fails when it is imported.
+fn warn_of_native_code(steps: &Steps, native: &BTreeMap<String, String>) {
+    for package in native.values().collect::<BTreeSet<_>>() {
+        steps.warn(&format!(
+            "the package {package} has native code, which cannot run in WebAssembly and is left out; only its parts in pure Python work"
+        ));
     }
-    let mut componentize = Command::new(directory.join("venv/bin/python"));
-    componentize
-        .current_dir(&sources)
-        .env("PYTHONDONTWRITEBYTECODE", "1")
-        .args(["-c", COMPONENTIZE, "--quiet", "--wit-path"])
-        .arg(bundle.join("wit"))
-        .args(["--world", part.name(), "componentize", "--python-path", ".", part.name(), "--output"])
-        .arg(into);
-    match steps.run(&format!("building the {} from Python", part.noun()), &mut componentize).await? {
-        None => Ok(()),
-        Some(said) => Err(Fault::Sources { what: format!("{}/{0}.py does not build", part.name()), said }),
-    }
+}
+
+fn written(directory: &Path, name: &str, text: &str) -> anyhow::Result<PathBuf> {
+    let path = directory.join(name);
+    std::fs::write(&path, text).with_context(|| format!("{} cannot be written", path.display()))?;
+    Ok(path)
 }
