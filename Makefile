@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo test check mutants-sql services plugins prepare lint deny clean-services package package-check crash-matrix chaos fuzz scale-check bench bench-quick bench-api bench-console screenshots
+.PHONY: help demo test check mutants-sql services plugins prepare lint deny clean-services package package-check examples crash-matrix chaos fuzz scale-check bench bench-quick bench-api bench-console screenshots
 
 # What `cargo clippy -- -D warnings` sets. With it, `cargo doc` takes our crates as clippy has checked them, and does not check them again.
 AS_CLIPPY = RUSTC_WORKSPACE_WRAPPER=$$(rustc --print sysroot)/bin/clippy-driver CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__
@@ -26,6 +26,10 @@ package: ## A Debian package, in target/package.
 
 package-check: package ## Installs it in a new Debian root, and delivers a file there. Needs root.
 	@deploy/package-check.sh
+
+examples: ## Builds the bundles of plugins/examples with their libraries, and has outside tools judge them.
+	@tests/setup.sh examples
+	@tests/long.sh --run-ignored only plugin_commands::
 
 crash-matrix: ## Every point of a delivery with kill, freeze and cut. About 7 minutes.
 	@tests/long.sh --run-ignored only del_11_every_cell
@@ -76,15 +80,20 @@ prepare: ## Checks every SQL statement against the schema of migrations/ and wri
 
 lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@cargo fmt --all --check
+	@rustfmt --check --edition 2024 plugins/examples/*/*/src/lib.rs host/src/cli/plugin/template/rust/*.rs.txt
 	@shellcheck .ci/run tests/*.sh tests/bench/*.sh tests/released/*.sh plugins/*.sh host/console/vendor/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
 	@promtool check rules deploy/alerts.yml
 	@tests/setup.sh tools
-	@target/tools/python/bin/ruff check --quiet --no-cache tests/bench tests/tools tests/servers tests/released plugins/python/*.py
+	@target/tools/python/bin/ruff check --quiet --no-cache tests/bench tests/tools tests/servers tests/released plugins/python/*.py plugins/examples/workbook host/src/cli/plugin/build/python
+	@target/tools/python/bin/ruff check --quiet --no-cache --line-length 120 host/src/cli/plugin/template/python
 	@tests/setup.sh bench
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released tests/tools/write_schema.py
-	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/bench tests/tools plugins/javascript/*.js
+	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports plugins/examples/workbook/builder
+	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/bench tests/tools plugins/javascript/*.js host/src/cli/plugin/template/javascript/*.js
 	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/console/assets tests/tools/{browser,flows}.js
 	@target/tools/node/node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --target es2022 --module es2022 host/console/assets/*.{js,ts}
+	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/src/cli/plugin/{build/javascript/*.js,template/typescript/*.ts} plugins/examples/*/answers/*.ts host/tests/installed/plugin_commands/*.ts
+	@plugins/lint-typescript.sh
 	@cargo clippy --release --all-targets -- -D warnings
 	@cargo clippy --release -p waybill -p waybill-tests -p bench-probe --example bench-probe -- -D warnings
 	@$(AS_CLIPPY) RUSTDOCFLAGS="-D warnings" cargo doc --quiet --release --no-deps --document-private-items

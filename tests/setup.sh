@@ -7,6 +7,7 @@
 #   tests/setup.sh servers    only the servers that are Python packages, into target/servers
 #   tests/setup.sh tools      only the linters, the fuzzer and the provider of sign-ins, into target/tools
 #   tests/setup.sh bench      only the benchmarks' peers, into target/bench
+#   tests/setup.sh examples   only the packages and the judges of plugins/examples, into target/examples and target/tools
 #   tests/setup.sh downloads  all that CI downloads, and the plugins in JavaScript and Python; it needs micromamba
 #   tests/setup.sh cargo-deny prints where cargo-deny is; it needs micromamba, unless cargo-deny is on the PATH
 #   tests/setup.sh newest     prints where the newest PostgreSQL is, for TEST_POSTGRES; it needs micromamba
@@ -42,6 +43,7 @@ packages() {
     command -v 7zz >/dev/null || command -v 7z >/dev/null || missing+=(7zip)
     command -v cc >/dev/null || missing+=(build-essential pkg-config)
     if ! rustup_target && ! debian_guest_compiler; then missing+=(rustc-web cargo-web rust-web-src lld); fi
+    wasi_target
     command -v node >/dev/null || missing+=(nodejs)
     command -v npm >/dev/null || missing+=(npm)
     # Partners of the tests: OpenSSH is not the only server.
@@ -108,6 +110,16 @@ rustup_target() {
     timeout 60 rustup target add wasm32-unknown-unknown >/dev/null 2>&1 && return 0
     mkdir -p target/guests && touch target/guests/without-rustup
     return 1
+}
+
+# The target for which `waybill plugin build` compiles. The program itself and most tests do not need it.
+wasi_target() {
+    [ -d "$(rustc --print target-libdir --target wasm32-wasip2 2>/dev/null)" ] && return 0
+    if [ ! -e target/guests/without-rustup ]; then
+        step "asking rustup for wasm32-wasip2, for a minute at most"
+        timeout 60 rustup target add wasm32-wasip2 >/dev/null 2>&1 && return 0
+    fi
+    step "wasm32-wasip2 is missing, so the tests of Rust plugins that print or use crates will fail; run: rustup target add wasm32-wasip2"
 }
 
 debian_guest_compiler() {
@@ -333,6 +345,7 @@ case "${1:-all}" in
     servers) python_packages servers ;;
     seaweedfs) seaweedfs ;;
     tools | bench) tools "$1" ;;
+    examples) packages; python_packages tools; python_packages examples ;;
     downloads) downloads ;;
     cargo-deny) cargo_deny ;;
     newest) newest_postgres ;;
@@ -340,5 +353,5 @@ case "${1:-all}" in
     stop) stop_services ;;
     clean) clean_services ;;
     schema) schema ;;
-    *) fail "unknown: $1 (packages, plugins, servers, tools, bench, downloads, cargo-deny, newest, seaweedfs, services, stop, clean, schema, or nothing for all set-up)" ;;
+    *) fail "unknown: $1 (packages, plugins, servers, tools, bench, examples, downloads, cargo-deny, newest, seaweedfs, services, stop, clean, schema, or nothing for all set-up)" ;;
 esac

@@ -26,6 +26,13 @@ impl BundleDirectory {
         Ok(bundle)
     }
 
+    /// A bundle of `plugins/examples`, with its sources and not yet built.
+    pub fn example(name: &str) -> anyhow::Result<Self> {
+        let bundle = Self { directory: tempfile::tempdir()?, name: name.to_owned() };
+        copy(&repository().join("plugins/examples").join(name), &bundle.path())?;
+        Ok(bundle)
+    }
+
     /// A bundle of one case, whose builder writes two rows.
     pub fn made(manifest: &str, case: &str, destination: &str) -> anyhow::Result<Self> {
         let bundle = Self { directory: tempfile::tempdir()?, name: "made".to_owned() };

@@ -4,11 +4,15 @@
 mod authored;
 mod built;
 mod conventions;
+mod crates;
 mod examples;
 mod matrix;
+mod npm_packages;
 mod onboarded;
+mod python_library;
 mod readers;
 mod recorded;
 mod rehearsed;
 mod reported;
 mod weighed;
+mod with_libraries;

@@ -31,6 +31,7 @@ impl From<anyhow::Error> for Fault {
 /// Shows the progress of a build.
 pub(super) struct Steps {
     bar: ProgressBar,
+    output: Output,
     /// Set if there is no terminal to animate, as in a build server's log. Each step then gets a line.
     lines: Option<Output>,
 }
@@ -43,7 +44,7 @@ impl Steps {
             bar.set_style(style);
         }
         let lines = (!output.is_json() && !std::io::stderr().is_terminal()).then_some(output);
-        Self { bar, lines }
+        Self { bar, output, lines }
     }
 
     pub fn begin(&self, what: &str) {
@@ -53,6 +54,10 @@ impl Steps {
         if let Some(output) = self.lines {
             output.notice(what);
         }
+    }
+
+    pub fn warn(&self, what: &str) {
+        self.bar.suspend(|| self.output.notice(&format!("warning: {what}")));
     }
 
     pub fn end(&self) {
