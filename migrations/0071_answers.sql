@@ -44,7 +44,7 @@ BEGIN
         ('name', file_name),
         ('stem', regexp_replace(file_name, '\.[^.]*$', '')),
         -- An encrypted or compressed file has several extensions.
-        ('stem', regexp_replace(file_name, '(\.[[:alpha:]][[:alnum:]]{0,4})+$', '')),
+        ('stem', regexp_replace(file_name, '(\.[A-Za-z][A-Za-z0-9]{0,4})+$', '')),
         ('serial', coalesce((SELECT serial FROM public.kept_files WHERE job_id = job.id),
                             (SELECT serial FROM public.turns WHERE original_job_id = coalesce(job.member_of, job.replaces_job_id, job.id)))::text),
         ('reference', (SELECT reference FROM public.file_references WHERE destination_id = job.destination_id AND sha256 = job.expected_file_sha256))
@@ -171,7 +171,7 @@ CREATE TABLE answer_parts (
     quote text,
     job_id uuid REFERENCES export_jobs,
     tied_by text,
-    why_untied text CONSTRAINT ck_answer_parts_why CHECK (why_untied IN ('fits_none', 'fits_several', 'names_nothing', 'repeated')),
+    why_untied text CONSTRAINT ck_answer_parts_why CHECK (why_untied IN ('fits_none', 'fits_several', 'names_nothing', 'repeated', 'other_rows', 'after_loss')),
     fitting_jobs uuid[] NOT NULL DEFAULT '{}',
     decided_by text,
     decided_because text,
@@ -193,7 +193,7 @@ COMMENT ON COLUMN answer_parts.grouped_by IS 'What its findings have in common: 
 COMMENT ON COLUMN answer_parts.quote IS 'The word by which the partner names the delivery. It is null if only rows do.';
 COMMENT ON COLUMN answer_parts.job_id IS 'The job that it is tied to.';
 COMMENT ON COLUMN answer_parts.tied_by IS 'key, name, stem, serial, reference, rows or person.';
-COMMENT ON COLUMN answer_parts.why_untied IS 'fits_none, fits_several, names_nothing, or repeated: the same refusal was tied to another job before.';
+COMMENT ON COLUMN answer_parts.why_untied IS 'fits_none, fits_several, names_nothing, or a doubt that doubt_about has found.';
 COMMENT ON COLUMN answer_parts.fitting_jobs IS 'The jobs that it fits.';
 COMMENT ON COLUMN answer_parts.decided_by IS 'The person who tied it.';
 COMMENT ON COLUMN answer_parts.decided_because IS 'That person''s reason.';
@@ -236,6 +236,8 @@ CREATE TABLE job_answers (
     refused_groups bigint NOT NULL,
     accepts_the_rest boolean NOT NULL,
     is_disputed boolean NOT NULL,
+    disputed_rows bigint NOT NULL,
+    was_accepted boolean NOT NULL,
     answer_id uuid NOT NULL REFERENCES answers,
     answered_at timestamptz NOT NULL,
     raised_at timestamptz NOT NULL,
@@ -252,12 +254,16 @@ COMMENT ON COLUMN job_answers.pending_rows IS 'How many rows were named as recei
 COMMENT ON COLUMN job_answers.refused_groups IS 'How many groups were refused, whose rows the answers do not name.';
 COMMENT ON COLUMN job_answers.accepts_the_rest IS 'The rows that no answer names count as accepted.';
 COMMENT ON COLUMN job_answers.is_disputed IS 'The partner has refused the whole file, and has also accepted some or all of it.';
+COMMENT ON COLUMN job_answers.disputed_rows IS 'How many of the refused rows the partner has accepted since.';
+COMMENT ON COLUMN job_answers.was_accepted IS 'An answer has accepted the whole file, whatever others say.';
 COMMENT ON COLUMN job_answers.answer_id IS 'The latest answer that changed this row.';
 COMMENT ON COLUMN job_answers.answered_at IS 'When that answer was seen.';
-COMMENT ON COLUMN job_answers.raised_at IS 'When the result last changed, or more was refused.';
+COMMENT ON COLUMN job_answers.raised_at IS 'When the result last changed, or more was refused or disputed.';
 COMMENT ON COLUMN job_answers.needs_look IS 'No look has been requested since the result changed.';
 
 CREATE FUNCTION best_fits(answer answers, jobs uuid[]) RETURNS uuid[] LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    period_began timestamptz := answer.listed_at - make_interval(secs => (answer.rules ->> 'period_seconds')::float8);
 BEGIN
     RETURN ARRAY(
         WITH sent AS (SELECT * FROM public.export_jobs WHERE id = ANY (jobs) AND publish_intended_at < answer.listed_at),
@@ -265,11 +271,14 @@ BEGIN
             SELECT id, publish_intended_at, rank() OVER (ORDER BY
                        status = 'Failed' AND EXISTS (SELECT FROM sent AS later
                                                      WHERE later.delivery_key = sent.delivery_key AND later.created_at > sent.created_at),
-                       publish_intended_at < answer.listed_at - make_interval(secs => (answer.rules ->> 'period_seconds')::float8)) AS place
+                       -- The answer to the last job before the period may only be late.
+                       publish_intended_at < period_began AND EXISTS (SELECT FROM sent WHERE publish_intended_at >= period_began)
+                           AND (publish_intended_at < (SELECT max(publish_intended_at) FROM sent WHERE publish_intended_at < period_began)
+                                OR EXISTS (SELECT FROM public.job_answers WHERE job_id = sent.id AND result <> 'received'))) AS place
             FROM sent)
         SELECT id FROM ranked WHERE place = 1 ORDER BY publish_intended_at DESC LIMIT 10);
 END $$;
-COMMENT ON FUNCTION best_fits IS 'Those of the jobs that had published before the answer was seen. A replacement goes before its failed original, and a job within the period before an older one.';
+COMMENT ON FUNCTION best_fits IS 'Those of the jobs that had published before the answer was seen. A replacement goes before its failed original, and a job within the period before an older one, unless the latest of those still awaits its answer.';
 
 CREATE FUNCTION part_for(answer answers, word text, kinds text[], jobs_with_rows uuid[]) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
@@ -382,21 +391,59 @@ COMMENT ON FUNCTION parts_of_job IS 'The parts that count for a job: those of an
 CREATE FUNCTION row_verdicts(job uuid) RETURNS TABLE (row_digest uuid, is_group boolean, result text, is_disputed boolean, part_id bigint, number integer)
 LANGUAGE sql STABLE BEGIN ATOMIC
     WITH doubted AS (
-        SELECT DISTINCT ON (said.row_digest) said.row_digest, said.is_group, said.result, said.part_id, said.number, tied.listed_at
+        SELECT DISTINCT ON (said.row_digest) said.row_digest, said.is_group, said.result, said.part_id, said.number, tied.listed_at,
+               min(tied.listed_at) FILTER (WHERE said.result = 'refused') OVER (PARTITION BY said.row_digest) AS refused_at
         FROM public.parts_of_job(job) AS tied JOIN public.answer_rows AS said ON said.part_id = (tied.part).id AND said.result <> 'accepted'
         ORDER BY said.row_digest, said.result = 'refused' DESC, tied.listed_at DESC, said.number),
     weighed AS (
         SELECT doubted.*, (SELECT max(tied.listed_at) FROM public.answer_rows AS said JOIN public.parts_of_job(job) AS tied ON said.part_id = (tied.part).id
                            WHERE said.row_digest = doubted.row_digest AND said.result = 'accepted') AS accepted_at
         FROM doubted)
-    SELECT weighed.row_digest, weighed.is_group, weighed.result, coalesce(weighed.accepted_at >= weighed.listed_at, false), weighed.part_id, weighed.number
+    SELECT weighed.row_digest, weighed.is_group, weighed.result, coalesce(weighed.accepted_at >= weighed.refused_at, false), weighed.part_id, weighed.number
     FROM weighed
     -- A row that was only received is decided by its acceptance, or by a later one of the whole file.
     WHERE weighed.result = 'refused'
        OR (weighed.accepted_at IS NULL
            AND NOT EXISTS (SELECT FROM public.parts_of_job(job) AS later WHERE later.listed_at > weighed.listed_at AND (later.part).file_result = 'accepted'));
 END;
-COMMENT ON FUNCTION row_verdicts IS 'The rows and groups of a job that are refused or not decided yet, each with the finding that says so. A refusal always counts; it is disputed if the row was also accepted, in the same answer or a later one.';
+COMMENT ON FUNCTION row_verdicts IS 'The rows and groups of a job that are refused or not decided yet, each with the finding that says so. A refusal always counts; it is disputed if the row was also accepted, in the answer that first refused it or a later one.';
+
+CREATE FUNCTION count_named_rows(job export_jobs, parts bigint[], of_query text,
+                                 OUT accepted bigint, OUT refused bigint, OUT strangers bigint, OUT refused_strangers bigint, OUT own bigint)
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    batches bigint[] := ARRAY(
+        SELECT batch.id FROM public.rows_carried_by(job) JOIN public.row_batches AS batch ON batch.id = batch_id
+        JOIN public.row_records AS known ON known.id = batch.record_id
+        WHERE known.query = of_query AND known.retired_at IS NULL AND EXISTS (SELECT FROM public.row_entries WHERE batch_id = batch.id));
+BEGIN
+    SELECT count(*) FILTER (WHERE is_own AND worst = public.severity('accepted')), count(*) FILTER (WHERE is_own AND worst = public.severity('refused')),
+           count(*) FILTER (WHERE NOT is_own), count(*) FILTER (WHERE NOT is_own AND worst = public.severity('refused')), count(*) FILTER (WHERE is_own)
+    INTO accepted, refused, strangers, refused_strangers, own
+    FROM (SELECT max(severity) AS worst, batches = '{}' OR bool_or(severity IS NULL) AS is_own
+          FROM (SELECT row_digest, public.severity(result) FROM public.answer_rows WHERE part_id = ANY (parts) AND NOT is_group
+                UNION ALL
+                SELECT entry.key, NULL FROM public.rows_carried_by(job) AS one
+                JOIN public.row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
+                WHERE one.batch_id = ANY (batches) AND EXISTS (SELECT FROM public.answer_rows WHERE part_id = ANY (parts))) AS every_row
+          GROUP BY row_digest) AS named
+    WHERE worst IS NOT NULL;
+END $$;
+COMMENT ON FUNCTION count_named_rows IS 'Counts the rows that these parts name. A stranger is a key that the job''s file did not have, which only a record of rows can show.';
+
+CREATE FUNCTION withdraw_releases(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    UPDATE public.row_entries AS entry SET released_by = NULL, is_current = true
+    FROM public.row_verdicts(job.id) AS verdict, public.rows_carried_by(job) AS carried
+    WHERE verdict.is_disputed AND entry.key = verdict.row_digest AND NOT entry.is_current
+      AND entry.batch_id = carried.batch_id AND entry.position <@ carried.positions
+      -- A person who releases a row after its acceptance knows of it.
+      AND (SELECT built_at FROM public.row_batches WHERE id = entry.released_by)
+          < (SELECT max(answer.read_at) FROM public.answer_rows AS said JOIN public.answer_parts AS part ON part.id = said.part_id
+             JOIN public.answers AS answer ON answer.id = part.answer_id WHERE said.row_digest = entry.key AND said.result = 'accepted' AND part.job_id = job.id)
+      AND NOT EXISTS (SELECT FROM public.entries_of_row(entry.key) AS other WHERE other.is_current OR other.batch_id > entry.batch_id);
+END $$;
+COMMENT ON FUNCTION withdraw_releases IS 'Withholds the refused rows again that the partner has accepted since their release, unless a build has taken them.';
 
 CREATE FUNCTION judge_answers(of_job uuid) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -404,59 +451,74 @@ DECLARE
     earlier public.job_answers;
     now public.job_answers;
     whole record;
-    named_accepted bigint;
+    named record;
+    pending_groups bigint;
     has_grown boolean;
 BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
     SELECT * INTO earlier FROM public.job_answers WHERE job_id = of_job;
     SELECT min(listed_at) FILTER (WHERE (part).file_result = 'refused') AS refused_at,
-           max(listed_at) FILTER (WHERE (part).file_result = 'accepted' OR (part).named_rows > (part).refusals AND EXISTS (
-                                      SELECT FROM public.answer_rows WHERE part_id = (part).id AND result = 'accepted')) AS accepted_at,
+           max(listed_at) FILTER (WHERE (part).file_result = 'accepted') AS accepted_at,
+           coalesce(bool_or((part).named_rows > (part).refusals
+                            AND EXISTS (SELECT FROM public.answer_rows WHERE part_id = (part).id AND result = 'accepted')), false) AS accepts_rows,
            coalesce(bool_or((part).file_result = 'partly_accepted'), false) AS is_partly,
            coalesce(bool_or((part).file_result IN ('accepted', 'partly_accepted')
                             OR (accepts_unnamed_rows AND (part).file_result IS NULL)), false) AS accepts_the_rest,
-           (array_agg(answer_id ORDER BY listed_at DESC))[1] AS answer_id, max(listed_at) AS answered_at
+           coalesce(bool_or(accepts_unnamed_rows AND (part).file_result IS NULL), false) AS accepts_unnamed_rows,
+           array_agg((part).id) AS parts, (array_agg(answer_id ORDER BY listed_at DESC))[1] AS answer_id, max(listed_at) AS answered_at
     INTO whole FROM public.parts_of_job(of_job);
     SELECT count(*) FILTER (WHERE result = 'refused' AND NOT is_group), count(*) FILTER (WHERE result = 'received' AND NOT is_group),
-           count(*) FILTER (WHERE result = 'refused' AND is_group)
-    INTO now.refused_rows, now.pending_rows, now.refused_groups FROM public.row_verdicts(of_job);
-    named_accepted := (SELECT count(*) FROM (
-        SELECT FROM public.parts_of_job(of_job) AS tied JOIN public.answer_rows AS said ON said.part_id = (tied.part).id
-        WHERE NOT said.is_group GROUP BY said.row_digest HAVING max(public.severity(said.result)) = public.severity('accepted')) AS one);
+           count(*) FILTER (WHERE result = 'refused' AND is_group), count(*) FILTER (WHERE result = 'received' AND is_group),
+           count(*) FILTER (WHERE is_disputed AND NOT is_group)
+    INTO now.refused_rows, now.pending_rows, now.refused_groups, pending_groups, now.disputed_rows FROM public.row_verdicts(of_job);
+    named := public.count_named_rows(job, whole.parts, (SELECT rules ->> 'query' FROM public.answers WHERE id = whole.answer_id));
 
-    now.is_disputed := whole.refused_at IS NOT NULL AND (whole.is_partly OR coalesce(whole.accepted_at >= whole.refused_at, false));
-    -- "Partly" without a named row leaves open which rows are meant, and so does a refused group.
-    now.accepts_the_rest := whole.accepts_the_rest AND whole.refused_at IS NULL AND now.refused_groups = 0
-                            AND NOT (whole.is_partly AND now.refused_rows + now.pending_rows + named_accepted = 0)
-                            AND NOT (whole.is_partly AND now.refused_rows + now.pending_rows = 0 AND named_accepted < job.row_count);
+    -- A bank may accept a file at first sight and refuse it later. But a refusal after the rows were decided may be about a
+    -- copy of the file, and that of a replacement about its original.
+    now.was_accepted := whole.accepted_at IS NOT NULL;
+    now.is_disputed := whole.refused_at IS NOT NULL
+                       AND (whole.is_partly OR whole.accepts_rows OR whole.accepts_unnamed_rows
+                            OR (now.was_accepted AND (whole.accepted_at >= whole.refused_at OR job.replaces_job_id IS NOT NULL)));
+    -- "Partly" without a named row leaves open which rows are meant. So do a group that is not accepted, and a refused stranger.
+    now.accepts_the_rest := whole.accepts_the_rest AND whole.refused_at IS NULL AND now.refused_groups + pending_groups + named.refused_strangers = 0
+                            AND NOT (whole.is_partly AND now.refused_rows + now.pending_rows + named.accepted = 0)
+                            AND NOT (whole.is_partly AND now.refused_rows + now.pending_rows = 0 AND named.accepted < job.row_count);
     now.result := CASE
         WHEN now.is_disputed THEN 'partly_accepted'
         WHEN whole.refused_at IS NOT NULL THEN 'refused'
-        WHEN now.refused_rows > 0 AND now.refused_rows = job.row_count AND named_accepted = 0 AND NOT whole.is_partly
-             AND NOT EXISTS (SELECT FROM public.row_verdicts(of_job) AS verdict WHERE verdict.is_disputed) THEN 'refused'
+        WHEN named.refused > 0 AND named.refused = job.row_count AND named.accepted + now.disputed_rows = 0 AND NOT whole.is_partly THEN 'refused'
         WHEN now.refused_rows + now.refused_groups > 0 OR (whole.is_partly AND NOT now.accepts_the_rest) THEN 'partly_accepted'
-        WHEN now.pending_rows = 0 AND (now.accepts_the_rest OR (named_accepted > 0 AND named_accepted >= job.row_count)) THEN 'accepted'
+        WHEN now.pending_rows = 0 AND (now.accepts_the_rest OR (named.accepted > 0 AND named.accepted >= job.row_count)) THEN 'accepted'
         ELSE 'received' END;
     now.accepted_rows := CASE
         WHEN now.result = 'refused' THEN 0
         WHEN now.is_disputed THEN NULL
         WHEN now.accepts_the_rest AND job.row_count IS NOT NULL THEN greatest(job.row_count - now.refused_rows - now.pending_rows, 0)
-        WHEN now.accepts_the_rest OR (named_accepted = 0 AND (now.refused_groups > 0 OR whole.is_partly)) THEN NULL
-        ELSE greatest(least(named_accepted, job.row_count - now.refused_rows), 0) END;
+        WHEN now.accepts_the_rest OR (named.accepted = 0 AND (now.refused_groups > 0 OR whole.is_partly)) THEN NULL
+        ELSE greatest(least(named.accepted, job.row_count - named.refused), 0) END;
 
-    has_grown := earlier.result IS DISTINCT FROM now.result OR now.refused_rows + now.refused_groups > earlier.refused_rows + earlier.refused_groups;
-    IF NOT has_grown AND (earlier.accepted_rows, earlier.pending_rows, earlier.is_disputed) IS NOT DISTINCT FROM (now.accepted_rows, now.pending_rows, now.is_disputed) THEN
+    has_grown := earlier.result IS DISTINCT FROM now.result OR now.refused_rows + now.refused_groups > earlier.refused_rows + earlier.refused_groups
+                 OR now.is_disputed > earlier.is_disputed OR now.disputed_rows > earlier.disputed_rows;
+    IF NOT has_grown AND (earlier.accepted_rows, earlier.pending_rows) IS NOT DISTINCT FROM (now.accepted_rows, now.pending_rows) THEN
         RETURN;
+    ELSIF now.disputed_rows > earlier.disputed_rows THEN
+        PERFORM public.withdraw_releases(job);
     END IF;
     DELETE FROM public.job_answers WHERE job_id = of_job;
     INSERT INTO public.job_answers
     VALUES (of_job, now.result, job.row_count, now.accepted_rows, now.refused_rows, now.pending_rows, now.refused_groups, now.accepts_the_rest,
-            now.is_disputed, whole.answer_id, whole.answered_at, CASE WHEN has_grown THEN clock_timestamp() ELSE earlier.raised_at END,
+            now.is_disputed, now.disputed_rows, now.was_accepted, whole.answer_id, whole.answered_at, CASE WHEN has_grown THEN clock_timestamp() ELSE earlier.raised_at END,
             earlier.result IS DISTINCT FROM now.result OR earlier.needs_look);
     IF has_grown AND now.result = 'partly_accepted' THEN
         -- Without its state, an open problem is announced again.
         INSERT INTO public.problems (tenant_id, destination_id, delivery_key) VALUES (job.tenant_id, job.destination_id, public.owed_key(job))
         ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE SET raised_at = excluded.raised_at, state = NULL;
+    END IF;
+    -- For other jobs a look does this, but a purged job has none.
+    IF job.purged_at IS NOT NULL AND earlier.result IS DISTINCT FROM now.result AND (job.status = 'Completed') = (now.result = 'refused') THEN
+        PERFORM public.announce_contradiction(job.id, CASE now.result
+            WHEN 'refused' THEN 'The partner refused a delivery that is recorded as Completed.'
+            ELSE 'The partner has answered a delivery that is recorded as Failed.' END);
     END IF;
     PERFORM public.announce('job.answered', job.tenant_id, job.destination_id, job.id, jsonb_build_object(
         'delivery_key', job.delivery_key, 'answer', whole.answer_id, 'result', now.result, 'rows', job.row_count,
@@ -471,6 +533,11 @@ BEGIN
     UPDATE public.answers
     SET needs_person = dismissed_at IS NULL AND (outcome = 'unreadable' OR EXISTS (SELECT FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NULL))
     WHERE id = of_answer;
+    -- No build may take a row while its release is withdrawn. A release takes this lock first, too.
+    PERFORM FROM public.row_records
+    WHERE destination_id = (SELECT destination_id FROM public.answers WHERE id = of_answer)
+      AND EXISTS (SELECT FROM public.answer_parts AS part JOIN public.job_answers USING (job_id) WHERE part.answer_id = of_answer AND refused_rows > 0)
+    ORDER BY id FOR NO KEY UPDATE;
     PERFORM public.judge_answers(job_id)
     FROM (SELECT DISTINCT job_id FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NOT NULL ORDER BY job_id) AS tied;
 END $$;
@@ -496,6 +563,42 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION begin_reading IS 'Begins to read an answer, and ends any other reading of it. What has been read to its end is never read again.';
 
+CREATE FUNCTION was_lost_since(moment timestamptz) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN public.installation_is_held()
+        OR EXISTS (SELECT FROM public.accepted_losses WHERE job_id IS NULL AND NOT (standing AND fences_intact) AND recorded_at > moment);
+END $$;
+COMMENT ON FUNCTION was_lost_since IS 'True if a restore or a failover may have lost commits from after this moment.';
+
+CREATE FUNCTION doubt_about(answer answers, part answer_parts) RETURNS text LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = part.job_id);
+    is_shared boolean := part.tied_by IN ('name', 'stem')
+                         AND EXISTS (SELECT FROM public.destinations WHERE id = job.destination_id AND contract @> '{"names_reused": true}');
+    copies uuid[] := ARRAY(SELECT id FROM public.answers
+                           WHERE destination_id = answer.destination_id AND sha256 = answer.sha256 AND id <> answer.id AND outcome = 'read');
+    named record;
+BEGIN
+    -- A partner who writes an old answer again has not refused the next job, and has not shown that its file arrived.
+    IF (part.refusals > 0 OR public.severity(part.file_result) > public.severity('accepted') OR job.status <> 'Completed') AND copies <> '{}'
+       AND NOT EXISTS (SELECT FROM public.answer_parts WHERE answer_id = ANY (copies) AND job_id = job.id) THEN
+        RETURN 'repeated';
+    ELSIF part.tied_by = 'rows' AND part.refusals > 0 AND EXISTS (
+        SELECT FROM public.answer_rows AS said
+        WHERE said.part_id = part.id AND said.result <> 'accepted' AND said.result = 'refused'
+          AND (SELECT bool_and(earlier.job_id <> job.id) FROM public.answer_rows AS before JOIN public.answer_parts AS earlier ON earlier.id = before.part_id
+               WHERE before.row_digest = said.row_digest AND before.result = 'refused' AND earlier.answer_id <> answer.id)) THEN
+        RETURN 'repeated';
+    ELSIF (is_shared OR part.tied_by = 'rows') AND public.was_lost_since(job.publish_intended_at) THEN
+        RETURN 'after_loss';
+    ELSIF part.named_rows > 0 AND part.tied_by <> 'rows' AND (is_shared OR part.file_result IS NULL) THEN
+        named := public.count_named_rows(job, ARRAY[part.id], answer.rules ->> 'query');
+        RETURN CASE WHEN named.own = 0 AND named.strangers > 0 THEN 'other_rows' END;
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION doubt_about IS 'Why a part may not be about the one job that it fits. repeated: the same was said of another job. after_loss: a forgotten job may fit too. other_rows: the file had none of its rows.';
+
 CREATE FUNCTION finish_reading(of_answer uuid, token uuid, ended_as text, why text, digest bytea, signer text, decrypted boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -509,17 +612,8 @@ BEGIN
     ELSIF ended_as <> 'read' THEN
         PERFORM forget_findings(of_answer);
     END IF;
-    -- A partner who writes an old refusal again has not refused the replacement.
-    UPDATE answer_parts AS part SET job_id = NULL, tied_by = NULL, why_untied = 'repeated'
-    WHERE answer_id = of_answer AND job_id IS NOT NULL AND (refusals > 0 OR severity(file_result) > severity('accepted'))
-      AND (SELECT bool_and(before.job_id IS DISTINCT FROM part.job_id)
-           FROM answers AS same JOIN answer_parts AS before ON before.answer_id = same.id AND before.number = part.number
-           WHERE same.destination_id = answer.destination_id AND same.sha256 = answer.sha256 AND same.id <> answer.id AND same.outcome = 'read'
-             AND before.quote IS NOT DISTINCT FROM part.quote);
-    -- The partner was still writing the file, or has mended it.
-    UPDATE answers SET needs_person = false
-    WHERE ended_as = 'read' AND destination_id = answer.destination_id AND name = answer.name AND outcome = 'unreadable' AND needs_person
-      AND listed_at BETWEEN answer.listed_at - interval '1 hour' AND answer.listed_at AND listed_bytes < answer.listed_bytes;
+    WITH doubted AS MATERIALIZED (SELECT id, doubt_about(answer, part) AS doubt FROM answer_parts AS part WHERE answer_id = of_answer AND job_id IS NOT NULL)
+    UPDATE answer_parts SET job_id = NULL, tied_by = NULL, why_untied = doubt FROM doubted WHERE answer_parts.id = doubted.id AND doubt IS NOT NULL;
     PERFORM settle_answer(of_answer);
     PERFORM announce('answer.needs_person', tenant_id, destination_id, NULL, jsonb_build_object('answer', id, 'answer_name', name, 'outcome', outcome))
     FROM answers WHERE id = of_answer AND needs_person AND NOT needed_person;
@@ -571,7 +665,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION request_answer_looks IS 'Makes a look due for each job whose result has changed, so that the reconciler weighs it.';
 
-REVOKE ALL ON FUNCTION add_quotes, add_earlier_quotes, best_fits, part_for, jobs_with_rows, add_findings, judge_answers, settle_answer, forget_findings,
+REVOKE ALL ON FUNCTION add_quotes, add_earlier_quotes, best_fits, part_for, jobs_with_rows, add_findings, count_named_rows, withdraw_releases, doubt_about, judge_answers, settle_answer, forget_findings,
     begin_reading, finish_reading, claim_answer_folder, request_answer_looks FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION add_findings, begin_reading, finish_reading, claim_answer_folder, request_answer_looks TO waybill_worker;
 GRANT SELECT ON file_references, quotes, answer_folders, answers, job_answers

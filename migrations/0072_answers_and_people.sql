@@ -5,11 +5,15 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 BEGIN
     RETURN QUERY
     WITH carried AS MATERIALIZED (
-        SELECT batch.id, batch.record_id, one.positions
+        SELECT batch.id, batch.record_id, one.positions,
+               ARRAY(SELECT (other.job).id FROM carriers_of(batch) AS other WHERE (other.job).id <> of_job AND other.positions && one.positions) AS others
         FROM export_jobs AS job, rows_carried_by(job) AS one, row_batches AS batch WHERE job.id = of_job AND batch.id = one.batch_id)
-    SELECT verdict.row_digest, entry.record_id, verdict.is_disputed, entry.is_current
+    SELECT verdict.row_digest, entry.record_id,
+           -- A partner may refuse the rows of a resend just because they have accepted them before.
+           verdict.is_disputed OR EXISTS (SELECT FROM unnest(entry.others) AS other WHERE (verdict_of_row(other, verdict.row_digest)).result = 'accepted'),
+           entry.is_current
     FROM row_verdicts(of_job) AS verdict
-    LEFT JOIN LATERAL (SELECT carried.record_id, one.is_current
+    LEFT JOIN LATERAL (SELECT carried.record_id, carried.others, one.is_current
                        FROM entries_of_row(verdict.row_digest) AS one JOIN carried ON carried.id = one.batch_id AND one.position <@ carried.positions
                        LIMIT 1) AS entry ON true
     WHERE verdict.result = 'refused' AND NOT verdict.is_group;
@@ -20,7 +24,7 @@ CREATE FUNCTION count_refused_rows(of_job uuid, OUT releasable bigint, OUT relea
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed), count(*) FILTER (WHERE NOT is_current),
-           count(*) FILTER (WHERE coalesce(is_current, true) AND is_disputed)
+           count(*) FILTER (WHERE is_disputed)
     INTO releasable, released, disputed FROM refused_rows_on_record(of_job);
 END $$;
 COMMENT ON FUNCTION count_refused_rows IS 'How the refused rows of a job stand, for the logins that may not read the rows themselves.';
@@ -33,10 +37,10 @@ BEGIN
           AND NOT EXISTS (SELECT FROM problems
                           WHERE tenant_id = job.tenant_id AND delivery_key = owed_key(job) AND closed_as = 'dismissed' AND state = 'rows_refused'
                             AND problems.raised_at >= standing.raised_at)
-          AND (standing.is_disputed OR standing.refused_groups > 0 OR standing.refused_rows = 0
+          AND (standing.is_disputed OR standing.disputed_rows > 0 OR standing.refused_groups > 0 OR standing.refused_rows = 0
                OR EXISTS (SELECT FROM refused_rows_on_record(of_job) WHERE coalesce(is_current, true))));
 END $$;
-COMMENT ON FUNCTION has_open_refusals IS 'True of a partly accepted job until each refused row was released or has left again, or a person has dismissed the problem.';
+COMMENT ON FUNCTION has_open_refusals IS 'True of a partly accepted job until a person has dismissed the problem, or nothing is disputed and each refused row was released or has left again.';
 
 CREATE OR REPLACE FUNCTION delivery_state(tenant uuid, key text, OUT state text, OUT job uuid, OUT is_late boolean) RETURNS record
     LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER
@@ -171,7 +175,9 @@ BEGIN
            count(*) FILTER (WHERE is_current AND is_disputed), count(*) FILTER (WHERE is_current IS NULL)
     INTO released, released_before, disputed, not_on_record FROM refused_rows_on_record(job.id);
     outcome := CASE WHEN standing.result = 'refused' THEN 'WhollyRefused' WHEN standing.is_disputed THEN 'Disputed'
-                    WHEN released = 0 THEN 'NothingToRelease' WHEN job.status <> 'Completed' THEN 'NotCompleted' ELSE 'Released' END;
+                    WHEN released = 0 THEN 'NothingToRelease' WHEN job.status <> 'Completed' THEN 'NotCompleted'
+                    -- The rows may have been released, and have left again, in the lost time.
+                    WHEN was_lost_since(job.publish_intended_at) THEN 'BeforeLoss' ELSE 'Released' END;
     IF outcome <> 'Released' THEN
         released := 0;
     ELSIF person IS NOT NULL THEN
@@ -187,11 +193,11 @@ DECLARE
     standing job_answers := (SELECT one FROM job_answers AS one WHERE job_id = of_job);
     named record;
 BEGIN
-    SELECT said.result, said.code, said.reason, tied.listed_at,
+    SELECT said.result, said.code, said.reason, min(tied.listed_at) FILTER (WHERE said.result = 'refused') OVER () AS refused_at,
            max(tied.listed_at) FILTER (WHERE said.result = 'accepted') OVER () AS accepted_at INTO named
     FROM answer_rows AS said JOIN parts_of_job(of_job) AS tied ON said.part_id = (tied.part).id
     WHERE said.row_digest = digest AND NOT said.is_group ORDER BY severity(said.result) DESC, tied.listed_at DESC LIMIT 1;
-    is_disputed := coalesce(standing.is_disputed OR (named.result = 'refused' AND named.accepted_at >= named.listed_at), false);
+    is_disputed := coalesce(standing.is_disputed OR (named.result = 'refused' AND named.accepted_at >= named.refused_at), false);
     IF named.result IS DISTINCT FROM 'refused' AND (standing.result = 'refused' OR standing.is_disputed) THEN
         SELECT 'refused', (part).file_code, (part).file_reason INTO result, code, reason
         FROM parts_of_job(of_job) ORDER BY severity((part).file_result) DESC, listed_at DESC LIMIT 1;

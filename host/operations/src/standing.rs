@@ -9,6 +9,10 @@ use waybill_store::{Pool, StoreError};
 
 use crate::words::{at, counted, grouped};
 
+/// Why the refused rows of a file from before a restore are not released together, and what to do instead.
+pub(crate) const AFTER_A_LOSS: &str = "The database has lost commits since this file left, so its refused rows may have left again \
+    already. Ask the partner which of them they still lack, release those with `waybill row release --keys`, and dismiss this job.";
+
 /// What the answers say of some jobs, and of all files of their sets.
 #[derive(Debug, Default)]
 pub(crate) struct Standings(HashMap<Uuid, Vec<FileStanding>>);
@@ -75,6 +79,8 @@ fn add(one: Standing, other: Standing) -> Standing {
         refused_groups: one.refused_groups + other.refused_groups,
         released_rows: one.released_rows + other.released_rows,
         has_rows_to_release: one.has_rows_to_release || other.has_rows_to_release,
+        may_have_left_again: one.may_have_left_again || other.may_have_left_again,
+        was_accepted: one.was_accepted || other.was_accepted,
         has_rows_to_list: one.has_rows_to_list || other.has_rows_to_list,
         is_disputed: one.is_disputed || other.is_disputed,
         needs_person: one.needs_person || other.needs_person,
@@ -119,11 +125,22 @@ pub fn sentences(standing: &Standing) -> String {
     remarks(standing).iter().fold(first, |text, remark| text + " " + remark)
 }
 
+pub(crate) fn has_all_rows_accepted(standing: &Standing) -> bool {
+    standing.rows.is_some() && standing.accepted_rows == standing.rows && standing.refused_rows == 0
+}
+
 /// What must be read with the summary of a file that was answered.
 pub(crate) fn remarks(standing: &Standing) -> Vec<String> {
     let mut remarks = Vec::new();
     match (standing.result, standing.refused_rows, standing.released_rows) {
         (None, ..) => return remarks,
+        (Some(AnswerResult::Refused), ..) if standing.was_accepted => remarks.push(
+            "They had accepted the file before. Ask them what they have processed, before you send any of it again."
+                .to_owned(),
+        ),
+        (Some(AnswerResult::PartlyAccepted), 0, _) if has_all_rows_accepted(standing) => {
+            remarks.push("The partner refused a file of the set that has no rows.".to_owned());
+        }
         (Some(AnswerResult::PartlyAccepted), 0, _) if standing.refused_groups == 0 && !standing.is_disputed => {
             remarks.push("The partner did not accept all of it, and has not named the other rows.".to_owned());
         }

@@ -9,7 +9,7 @@
 //! | `header` | `yes` or `no`: the first line has the headers | `yes` |
 //! | `delimiter` | one ASCII character, or `tab` | the most frequent of comma, semicolon, tab and vertical bar in the first line |
 //! | `skip_lines` | the number of lines before the table, without blank ones | `0` |
-//! | `ends_with_line_break` | `yes` or `no`: a file whose last line has no line break is cut off | `no` |
+//! | `ends_with_line_break` | `yes` or `no`: a file whose last line has no line break is cut off | `yes` for a list of refused rows, otherwise `no` |
 
 use waybill_guest::answers::{Meaning, Settings, Verdict};
 use waybill_guest::{Declaration, Failure};
@@ -47,15 +47,18 @@ impl Options {
                 None => Ok(names),
             }
         };
+        let result_column = columns("result_column", &[])?.pop();
+        // In a list of refused rows, a key that is cut off would refuse another row.
+        let ends_with_line_break = settings.yes_or_no("ends_with_line_break", result_column.is_none())?;
         let options = Self {
             row_columns: columns("row_columns", &[',', '\n'])?,
-            result_column: columns("result_column", &[])?.pop(),
+            result_column,
             reason_columns: columns("reason_columns", &[',', '\n'])?,
             delivery_column: columns("delivery_column", &[])?.pop(),
             header,
             delimiter: settings.setting("delimiter").map(delimiter).transpose()?,
             skip_lines: settings.parsed("skip_lines")?.unwrap_or(0),
-            ends_with_line_break: settings.yes_or_no("ends_with_line_break", false)?,
+            ends_with_line_break,
         };
         if options.result_column.is_none() && (options.row_columns.is_empty() || !header) {
             return Err(Failure::Invalid(

@@ -8,6 +8,9 @@ use waybill_guest::answers::{Escaping, Finding, Word};
 use crate::options::{Options, column_index};
 use crate::records::Record;
 
+const WITHOUT_LINE_BREAK: &str =
+    "ask the partner for all of it, or set ends_with_line_break = \"no\" if their files end without one";
+
 /// So many different words for results are remembered, in order to tell whether the last one is cut off.
 const MOST_RESULT_WORDS: usize = 256;
 
@@ -36,7 +39,7 @@ impl Table {
     /// `first` is the file's first record, which is the header if there is one.
     pub fn new(options: &Options, first: &Record) -> Result<Self, Failure> {
         if options.ends_with_line_break && !first.has_line_break {
-            return Err("the file is cut off in its first line: ask the partner for all of it".into());
+            return Err(format!("the file is cut off in its first line: {WITHOUT_LINE_BREAK}").into());
         }
         let headers = options.header.then_some(first.fields.as_slice());
         let all = |setting: &str, names: &[String]| {
@@ -102,10 +105,10 @@ impl Table {
         let last = record.fields.last().map(|word| word.text().to_lowercase()).unwrap_or_default();
         let is_start_of_result =
             !self.result_words.contains(&last) && self.result_words.iter().any(|word| word.starts_with(&last));
-        if self.ends_with_line_break
-            || record.fields.len() < self.fewest_fields
-            || (ends_with_result && is_start_of_result)
-        {
+        if self.ends_with_line_break {
+            return Err(format!("the file seems to be cut off here: {WITHOUT_LINE_BREAK}").into());
+        }
+        if record.fields.len() < self.fewest_fields || (ends_with_result && is_start_of_result) {
             return Err("the file seems to be cut off here: ask the partner for all of it".into());
         }
         Ok(())

@@ -58,12 +58,12 @@ fn words_keep_their_places_in_a_long_file() {
 
 #[test]
 fn what_could_give_a_wrong_finding_fails_with_its_line() {
-    let strict = &[("row_columns", "id"), ("ends_with_line_break", "yes")][..];
+    let list = &[("row_columns", "id")][..];
     for (file, settings, expected) in [
         ("id,status\r\n1,ok\r\n\r\n2,accep", RESULTS, "line 4: the file seems to be cut off"),
         ("id,status\n1,booked\n2,book", RESULTS, "line 3: the file seems to be cut off"),
         ("id,status,why\n1,ok,\n2,ok", REASONS, "line 3: the file seems to be cut off"),
-        ("id\n100\n10", strict, "line 3: the file seems to be cut off"),
+        ("id\n100\n10", list, "line 3: the file seems to be cut off"),
         ("id,status,why\n1,ok,\"a\n2,error,b\n", REASONS, "line 2 has a quote that is not closed"),
         ("id,status\n1,\n", RESULTS, "line 2: column 2 is empty"),
         ("id,status\n,ok\n", RESULTS, "line 2: column 1 is empty"),

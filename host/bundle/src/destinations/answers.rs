@@ -62,7 +62,9 @@ pub(super) fn rules(
     let reader = shared.reader.filter(|_| terms.reader.builtin().is_none());
     let key = (&written.decryption_key_file, &written.decryption_key_env);
     let passphrase = (&written.decryption_passphrase_file, &written.decryption_passphrase_env);
-    let digest = canonical_digest(&(terms, &terms.public_keys, reader, key, passphrase))
+    // With another `row_key`, a host would not recognize the rows that an answer names.
+    let row_key = query.as_ref().and_then(|name| Some((name, &rows.queries.get(name)?.row_key)));
+    let digest = canonical_digest(&(terms, &terms.public_keys, reader, key, passphrase, row_key))
         .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
     Ok(Some(AnswerRules {
         name: terms.name.clone(),

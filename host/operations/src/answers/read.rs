@@ -158,8 +158,15 @@ fn why_untied(part: &AnswerPart) -> String {
     match part.why_untied {
         Some(WhyUntied::FitsSeveral) => format!("It fits several jobs: {jobs}."),
         Some(WhyUntied::Repeated) => {
-            format!("It fits {jobs}, but the same refusal came before, so it may be an old one.")
+            format!("It fits {jobs}, but the partner has said the same before, so it may be about an earlier file.")
         }
+        Some(WhyUntied::OtherRows) => format!(
+            "It fits {jobs}, but that file had none of its rows. It may be about another file, or the partner does not \
+             quote the values of the row_key exactly."
+        ),
+        Some(WhyUntied::AfterLoss) => format!(
+            "It fits {jobs}, but it may be about a later file, which the database has lost in a restore or a failover."
+        ),
         Some(WhyUntied::NamesNothing) => "It names no delivery.".to_owned(),
         Some(WhyUntied::FitsNone) | None => "It fits no file that had been sent by then.".to_owned(),
     }

@@ -11,6 +11,7 @@ use super::step::Step;
 use crate::action::{Action, Outcome};
 use crate::error::OperationError;
 use crate::message::Message;
+use crate::standing::{AFTER_A_LOSS, has_all_rows_accepted};
 
 const WITHOUT_KEYS: &str = "Correct the refused rows, and send only those in a new job. If the query has a row_key, \
                             release them by their keys first. Then dismiss this job. `waybill job answers` lists what the partner has said of them.";
@@ -34,6 +35,10 @@ pub(super) fn remedy(job: &Job, partner: &PartnerSide) -> Option<Step> {
             "Ask the partner what they have processed, because their answers disagree. Send nothing again until you know. \
              Then send only what they lack, and dismiss this job.",
         )),
+        Some(standing) if standing.may_have_left_again => Some(Step::elsewhere(AFTER_A_LOSS)),
+        Some(standing) if has_all_rows_accepted(standing) => {
+            Some(Step::elsewhere("Ask the partner what they lack. They have all rows, so send none of them again."))
+        }
         Some(standing) if standing.released_rows > 0 && !standing.needs_person => None,
         Some(_) | None => Some(Step::elsewhere(WITHOUT_KEYS)),
     }

@@ -222,7 +222,10 @@ impl PartnerAnswer {
                 contradicts_the_record: kind.contradicts(job.status),
             })
         });
+        // A refusal stays in the events, also when the partner has accepted rows since.
+        let is_partly_accepted = read.as_ref().is_some_and(|read| read.kind == AnswerKind::PartlyAccepted);
         match Self::of(job, events) {
+            Some(recorded) if recorded.kind == AnswerKind::Refused && is_partly_accepted => read,
             Some(recorded) if recorded.kind.is_against() => Some(recorded),
             recorded => read.or(recorded),
         }

@@ -8,7 +8,7 @@ use waybill_store::answers::decisions::{self, RefusedRows, ReleaseOutcome};
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::message::Message;
-use crate::standing::Standings;
+use crate::standing::{AFTER_A_LOSS, Standings};
 use crate::words::counted;
 
 /// Returns how many rows of the job's file or set are released, which is at least one, and what was left out.
@@ -39,6 +39,7 @@ fn not_released(done: &RefusedRows) -> Vec<String> {
             Some("The partner has both refused and accepted a file. Ask them what they have processed.")
         }
         ReleaseOutcome::NotCompleted => Some("A file with refused rows is not recorded as delivered."),
+        ReleaseOutcome::BeforeLoss => Some(AFTER_A_LOSS),
         ReleaseOutcome::Released | ReleaseOutcome::NothingToRelease => None,
     };
     let of_rows = [

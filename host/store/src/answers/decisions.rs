@@ -91,6 +91,8 @@ pub enum ReleaseOutcome {
     /// The partner has refused the whole file, and has also accepted some of it.
     Disputed,
     NotCompleted,
+    /// The database has lost commits since the file left.
+    BeforeLoss,
 }
 
 /// Lets the refused rows of a job leave again. Without a person and a reason, it only counts them.

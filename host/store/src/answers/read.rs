@@ -171,8 +171,12 @@ pub enum WhyUntied {
     FitsNone,
     FitsSeveral,
     NamesNothing,
-    /// The same refusal came before, and was not tied to this job then.
+    /// The same was said before, and was not tied to this job then.
     Repeated,
+    /// The job's file had none of the rows that it names.
+    OtherRows,
+    /// The database has lost commits since the job's file left, and a forgotten job may fit too.
+    AfterLoss,
 }
 
 /// The parts of one answer, or those that are tied to some jobs. The untied come first, and the others by their time.

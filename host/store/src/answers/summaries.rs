@@ -32,6 +32,10 @@ pub struct Standing {
     pub released_rows: u64,
     /// Refused rows are still withheld, and a person can release them.
     pub has_rows_to_release: bool,
+    /// The database has lost commits since the file left, so it cannot tell whether the refused rows have left again.
+    pub may_have_left_again: bool,
+    /// An answer has accepted the whole file, whatever later ones say.
+    pub was_accepted: bool,
     /// The answers name something that is refused, or not decided yet.
     pub has_rows_to_list: bool,
     /// The partner has both refused and accepted the file, or a row in it.

@@ -8,7 +8,8 @@ WITH asked AS MATERIALIZED (
 SELECT jsonb_build_object('asked', asked.id, 'job', job.id, 'standing', jsonb_strip_nulls(jsonb_build_object(
            'result', said.result, 'rows', job.row_count, 'accepted_rows', said.accepted_rows, 'refused_rows', said.refused_rows,
            'refused_groups', said.refused_groups, 'released_rows', refused.released,
-           'has_rows_to_release', refused.releasable > 0 AND NOT said.is_disputed,
+           'has_rows_to_release', refused.releasable > 0 AND NOT said.is_disputed AND NOT lost.since,
+           'may_have_left_again', refused.releasable > 0 AND lost.since, 'was_accepted', said.was_accepted,
            'has_rows_to_list', said.result IN ('partly_accepted', 'refused') OR said.pending_rows > 0,
            'is_disputed', said.is_disputed OR refused.disputed > 0,
            'needs_person', CASE WHEN said.result = 'partly_accepted' THEN has_open_refusals(job.id) END,
@@ -24,6 +25,7 @@ CROSS JOIN LATERAL (SELECT asked.id
 JOIN export_jobs AS job ON job.id = file.id
 LEFT JOIN job_answers AS said ON said.job_id = job.id
 LEFT JOIN LATERAL count_refused_rows(CASE WHEN said.result = 'partly_accepted' AND said.refused_rows > 0 THEN job.id END) AS refused ON true
+LEFT JOIN LATERAL (SELECT was_lost_since(job.publish_intended_at) WHERE refused.releasable > 0) AS lost (since) ON true
 -- No answer is awaited for a file whose period had ended before its destination got a reader.
 LEFT JOIN LATERAL (SELECT until FROM (SELECT job.delivery_authorized_at + make_interval(secs => asked.period_seconds)) AS period (until)
                    WHERE coalesce(said.result, 'received') = 'received' AND job.status IN ('Completed', 'OutcomeUnknown')

@@ -1,6 +1,8 @@
 //! The partner's answers, from its folder to the standing of a job and its rows.
 
+mod doubts;
 mod fetching;
+mod judged;
 mod sepa;
 mod told;
 mod tying;

@@ -5,6 +5,7 @@ use waybill_tests::{ApiHost, SftpPartner, repository};
 
 use super::{MANIFEST, answer, read_answers};
 use crate::files::openpgp::gpg;
+use crate::http::console::browse;
 use crate::rows::sql;
 
 const DESTINATIONS: &str = "partners/acme/destinations.toml";
@@ -57,7 +58,8 @@ async fn of_two_thousand_payments_exactly_the_two_refused_ones_leave_again() -> 
     acme.until("psql $DB -Atc 'SELECT detail FROM events'", "1,998 of 2,000 accepted").await?;
 
     sql(&acme, "UPDATE source.payments SET iban = 'DE02120300000000202051' WHERE id IN ('R-7', 'R-1999')");
-    acme.ok("waybill row release --job monday --refused --reason 'new accounts'");
+    // A person reads the reasons in the console, and releases the rows there.
+    browse(&acme, &acme.admin.url, &acme.admin.token, "answers");
     acme.delivered("tuesday").await?;
     let file = String::from_utf8(acme.server.read("/tuesday.csv").unwrap())?;
     let ids: Vec<_> = file.split("<EndToEndId>").skip(1).filter_map(|rest| rest.split('<').next()).collect();

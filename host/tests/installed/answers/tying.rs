@@ -1,5 +1,7 @@
 //! Which job an answer is about, and what several answers add up to.
 
+use waybill_rules::job::quotes::stems;
+use waybill_tests::SeededDatabase;
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};
 
 use super::{BY_FILE, answer, read_answers};
@@ -40,6 +42,16 @@ async fn answers_add_up_over_time_and_only_refused_rows_leave_again() -> anyhow:
     acme.ok("waybill row release --job pay --refused --reason mended");
     acme.delivered("third").await?;
     assert_eq!(ids(&acme, "third"), [2]);
+
+    // A partner who refuses a file and then takes a part of it may have processed anything.
+    answer(&acme, "4.csv", "file,row,result,reason\nagain,3,rejected,still closed\n").await?;
+    acme.tells("again", "The partner refused a delivery that is recorded as Completed").await?;
+    acme.until("psql $DB -Atc 'SELECT detail FROM export_attempt_events'", "out/4.csv").await?;
+    answer(&acme, "5.csv", "file,row,result,reason\nagain,3,ok,\n").await?;
+    for command in ["waybill job explain again", "waybill job explain again --full"] {
+        let told = acme.run(command).says(0, &["answers disagree", "Ask the partner what they have processed"]);
+        told.omits(&["job correct", "job replace", "job resend", "job create", "--refused"]);
+    }
     Ok(())
 }
 
@@ -93,5 +105,28 @@ async fn rows_tie_an_answer_and_settle_an_unknown_outcome() -> anyhow::Result<()
     acme.run("waybill row find 2").says(0, &["refused"]);
     acme.run("waybill answer list --needs-person").says(0, &["out/day.csv"]);
     assert_eq!(acme.publishes("taken"), 1);
+    Ok(())
+}
+
+/// A host ties by the stems that the database records, and `waybill plugin test` by its own.
+#[tokio::test]
+async fn the_database_and_a_rehearsal_give_a_name_the_same_stems() -> anyhow::Result<()> {
+    let db = SeededDatabase::new().await?;
+    let (job, admin) = (db.delivering().await?.job, db.database.admin().await?);
+    let names =
+        "a a. a.csv a.csv.gz.PGP a.2026.csv a.v1.csv a.7z a.b2345 a.b23456.gz a..csv .csv a.x_y.gz a.über.gz a.bé.gz";
+    for name in names.split(' ') {
+        let mut undone = admin.begin().await?;
+        let add =
+            "SELECT add_quotes(jsonb_populate_record(job, jsonb_build_object('expected_file_name', 'in.d/' || $2)))
+                   FROM export_jobs AS job WHERE id = $1";
+        sqlx::query(add).bind(job).bind(name).execute(&mut *undone).await?;
+        let read = sqlx::query_scalar("SELECT quote FROM quotes WHERE kind = 'stem' ORDER BY length(quote) DESC");
+        let recorded: Vec<String> = read.fetch_all(&mut *undone).await?;
+        undone.rollback().await?;
+        let mut own = Vec::from_iter(stems(name).into_iter().filter(|stem| !stem.is_empty()));
+        own.dedup();
+        assert_eq!(recorded, own, "{name}");
+    }
     Ok(())
 }

@@ -1,0 +1,140 @@
+//! Answers that come twice, late or against each other never lead to an accepted row leaving again.
+
+use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED};
+
+use super::{BY_FILE, MANIFEST, answer, read_answers};
+use crate::rows::{add, ids, payments};
+
+const CSV: &str = "builtin = 'csv'\nname = 'out/*.csv'";
+const HEADER: &str = "file,row,result,reason\n";
+const DISAGREE: &str = "answers disagree";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_refused_row_that_was_accepted_too_stays_withheld() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "keep_files = '1d'").await?;
+    read_answers(&acme, CSV, BY_FILE)?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    let refusal = format!("{HEADER}a,1,ok,\na,2,rejected,\n");
+    answer(&acme, "1.csv", refusal.clone()).await?;
+    acme.ok("waybill row release --job a --refused --reason mended");
+
+    // The acceptance withdraws the release, and a copy of the refusal does not end the dispute.
+    answer(&acme, "2.csv", format!("{HEADER}a,2,ok,\n")).await?;
+    answer(&acme, "3.csv", refusal).await?;
+    acme.run("waybill doctor").says(4, &["rows_refused"]);
+    acme.explain("a").says(0, &[DISAGREE]).omits(&["--refused"]);
+    acme.run("waybill row release --job a --refused --reason again").says(4, &["also accepted"]);
+    add(&acme, 3);
+    add(&acme, 4);
+    acme.delivered("b").await?;
+    assert_eq!(ids(&acme, "b"), [3, 4]);
+
+    // Keys that the file did not have say nothing of its rows.
+    let strangers = answer(&acme, "4.csv", format!("{HEADER}b,7,ok,\nb,8,ok,\n")).await?;
+    acme.run(&format!("waybill answer show {strangers}")).says(0, &["had none of its rows"]);
+    answer(&acme, "5.csv", format!("{HEADER}b,3,ok,\nb,9,ok,\n")).await?;
+    acme.explain("b").says(0, &["1 of 2 accepted so far"]);
+
+    // The partner refuses a row of a resend as a duplicate.
+    answer(&acme, "6.csv", format!("{HEADER}b,4,ok,\n")).await?;
+    acme.ok("waybill job resend b --name copy.csv --reason asked");
+    acme.becomes("b/resend-1", "Completed").await?;
+    answer(&acme, "7.csv", format!("{HEADER}copy.csv,3,rejected,\ncopy.csv,4,ok,\n")).await?;
+    acme.run("waybill row release --job b/resend-1 --refused --reason again").says(4, &["also accepted"]);
+
+    // An answer about another file does not stand for an unreadable one of the same name.
+    acme.server.put("/out/status.csv", format!("{HEADER}a,1,bounced,\n"))?;
+    acme.until("waybill answer list --needs-person", "out/status.csv").await?;
+    acme.server.put("/out/status.csv", format!("{HEADER}b,3,ok,as we have said\n"))?;
+    acme.until("waybill job answers b", "out/status.csv").await?;
+    acme.run("waybill answer list --needs-person").says(0, &["out/status.csv"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_old_refusal_does_not_follow_its_row_and_a_restore_forgets_releases() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    read_answers(&acme, CSV, "row_columns = 'row'\nresult_column = 'result'")?;
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    answer(&acme, "1.csv", "row,result\n1,ok\n2,rejected\n").await?;
+    acme.ok("pg_dump --clean --exclude-schema source $DB >dump.sql");
+    acme.ok("waybill row release --job a --refused --reason mended");
+    acme.delivered("b").await?;
+    // The partner's list grows through the day.
+    let grown = answer(&acme, "2.csv", "row,result\n1,ok\n2,rejected\n2,ok\n").await?;
+    acme.run(&format!("waybill answer show {grown}")).says(0, &["has said the same before"]);
+    acme.explain("b").says(0, &["The partner has until"]).omits(&["refused"]);
+
+    host.stop();
+    acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
+    acme.ok("waybill database accept --all --lost an-hour; waybill row confirm acme --reason compared");
+    acme.explain("a").says(0, &["may have left again"]).omits(&["--refused"]);
+    acme.run("waybill row release --job a --refused --reason again").says(4, &["may have left again"]);
+    let _host = acme.host().await?;
+    acme.until("waybill answer list --needs-person", "out/2.csv").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_late_answer_that_quotes_a_reused_name_needs_a_person() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS, REUSED], "all", "").await?;
+    read_answers(&acme, CSV, "delivery_column = 'file'\nresult_column = 'result'")?;
+    acme.edit(MANIFEST, "period_seconds = 600", "period_seconds = 5");
+    let _host = acme.host().await?;
+    acme.delivered("monday").await?;
+    acme.server.collect("/feed.csv");
+    acme.tells("monday", "did not answer").await?;
+    acme.delivered("tuesday").await?;
+    let late = answer(&acme, "1.csv", "file,result\nfeed.csv,rejected\n");
+    let (late, _) = tokio::try_join!(late, acme.until("waybill answer fetch acme; waybill answer list", "out/1.csv"))?;
+    acme.run(&format!("waybill answer show {late}")).says(0, &["fits several jobs"]);
+    acme.explain("tuesday").omits(&["refused"]);
+    Ok(())
+}
+
+/// A bank's report on the file `key`, with its status and what it says of the one block.
+fn report(key: &str, status: &str, block: &str) -> String {
+    let status = if status.is_empty() { String::new() } else { format!("<GrpSts>{status}</GrpSts>") };
+    let block = if block.is_empty() {
+        String::new()
+    } else {
+        format!("<OrgnlPmtInfAndSts><OrgnlPmtInfId>B</OrgnlPmtInfId>{block}</OrgnlPmtInfAndSts>")
+    };
+    format!(
+        "<Document xmlns='urn:iso:std:iso:20022:tech:xsd:pain.002.001.10'><CstmrPmtStsRpt><OrgnlGrpInfAndSts>\
+         <OrgnlMsgId>{key}</OrgnlMsgId>{status}</OrgnlGrpInfAndSts>{block}</CstmrPmtStsRpt></Document>"
+    )
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_refusal_of_the_whole_file_is_raised_and_hides_no_acceptance() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    read_answers(&acme, "builtin = 'pain002'\nname = 'out/*.xml'\nunnamed_rows = 'accepted'", "")?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    let payment = |row, status| {
+        format!("<TxInfAndSts><OrgnlEndToEndId>{row}</OrgnlEndToEndId><TxSts>{status}</TxSts></TxInfAndSts>")
+    };
+    answer(&acme, "1.xml", report("a", "", &(payment(1, "ACSC") + &payment(2, "RJCT")))).await?;
+    acme.ok("waybill row release --job a --refused --reason mended");
+    acme.until("waybill doctor; echo ended with $?", "ended with 0").await?;
+    answer(&acme, "2.xml", report("a", "RJCT", "")).await?;
+    acme.run("waybill doctor").says(4, &["rows_refused"]);
+    acme.explain("a").says(0, &[DISAGREE]);
+    acme.run(&format!("waybill job correct a --from completed --to failed {DECIDED}")).says(4, &["PartlyAccepted"]);
+
+    acme.delivered("b").await?;
+    answer(&acme, "3.xml", report("b", "", "<PmtInfSts>PDNG</PmtInfSts>")).await?;
+    acme.run("waybill job receipt b").says(0, &["received by the partner"]).omits(&["accepted"]);
+    answer(&acme, "4.xml", report("b", "ACCP", "")).await?;
+    answer(&acme, "5.xml", report("b", "RJCT", "")).await?;
+    acme.run("waybill job explain b").says(0, &["refused b.csv", "had accepted the file before"]);
+
+    add(&acme, 3);
+    acme.delivered("c").await?;
+    acme.ok("printf \"[retention]\\nhistory = '1s'\\n\" >>waybill.toml");
+    acme.until("waybill purge --admin-url $DB; waybill job explain c", "purged").await?;
+    answer(&acme, "6.xml", report("c", "RJCT", "")).await?;
+    acme.until("psql $DB -Atc \"SELECT delivery_key, state FROM open_problems\"", "c|contradicted").await.map(drop)
+}
