@@ -10,7 +10,7 @@ set -euo pipefail
 shopt -s inherit_errexit
 
 if [ $# -lt 1 ] || [ $# -gt 2 ]; then
-    echo "usage: $0 OUTDIR [javascript|python]" >&2
+    echo "usage: $0 OUTDIR [javascript|python|javascript-tools]" >&2
     exit 2
 fi
 mkdir -p "$1"
@@ -134,6 +134,13 @@ all_python() {
     # Of the interface 0.2.0, which is served too.
     contract=$PWD/wit/0.2.0 build misbehaving-python python plugins/misbehaving-python/misbehaving.py builder "$lock"
 }
+
+# This only installs the tools for JavaScript, and prints their directory.
+if [ "${2:-}" = javascript-tools ]; then
+    use_node
+    tools_of javascript plugins/javascript/package-lock.json
+    exit
+fi
 
 # One language after the other would leave half of the processors idle.
 failed=0

@@ -8,7 +8,7 @@ const FRAMES: usize = 6;
 pub(crate) fn exception_first(logged: &str) -> String {
     let lines: Vec<&str> = logged.lines().map(str::trim_end).filter(|line| !line.is_empty()).collect();
     let Some(stack) = lines.iter().rposition(|line| *line == TRACEBACK) else {
-        return lines.into_iter().take(1 + FRAMES).collect::<Vec<_>>().join("\n");
+        return without_engine(&lines).take(1 + FRAMES).collect::<Vec<_>>().join("\n");
     };
     let stack = lines.get(stack + 1..).unwrap_or_default();
     let exception = stack.iter().position(|line| !line.starts_with(' ')).unwrap_or(stack.len());
@@ -17,6 +17,17 @@ pub(crate) fn exception_first(logged: &str) -> String {
     let reordered = exception.iter().chain(frames.take(FRAMES)).copied().collect::<Vec<_>>().join("\n");
     // The compiler mounts the sources under `/0/`.
     reordered.replace("File \"/0/", "File \"")
+}
+
+/// Leaves out what JavaScript's engine prints of itself as it aborts. If the plugin has logged the exception with its own
+/// frames before that, nothing else is kept.
+fn without_engine<'a>(lines: &[&'a str]) -> impl Iterator<Item = &'a str> {
+    let is_frame = |line: &&str| line.contains('@') && line.ends_with(|last: char| last.is_ascii_digit());
+    let before_stack = lines.iter().position(|line| *line == "Stack:").and_then(|stack| lines.get(..stack));
+    let own = before_stack.and_then(|before| before.iter().rposition(is_frame)).map_or(lines.len(), |last| last + 1);
+    let is_engines =
+        |line: &str| line == "Stack:" || line.contains("/initializer.js:") || line.ends_with("to mozalloc_abort");
+    lines.iter().copied().take(own).filter(move |line| !is_engines(line))
 }
 
 #[cfg(test)]
@@ -33,6 +44,10 @@ mod tests {
         assert_eq!(exception_first(&caught.replace("'a'", "'b'")), shown.replace("'a'", "'b'"));
         let javascript = "TypeError: rows is undefined\npick@builder.js:21:5\nbuild@builder.js:9:12\n";
         assert_eq!(exception_first(javascript), javascript.trim_end());
+        let engine =
+            "no BigInt\nStack:\n  toUint64@/tmp/1/initializer.js:21:27\nRedirecting call to abort() to mozalloc_abort";
+        assert_eq!(exception_first(&format!("{javascript}{engine}")), javascript.trim_end());
+        assert_eq!(exception_first(engine), "no BigInt");
         let rust = "the plugin panicked at src/lib.rs:7: no amount";
         assert_eq!(exception_first(rust), rust);
     }

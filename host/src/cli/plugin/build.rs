@@ -34,7 +34,7 @@ Examples:
   waybill plugin build partners/acme
   waybill plugin build partners/acme --whole
 
-The sources are in the directories `builder`, `destination` and `answers`, each with a Cargo.toml (Rust), a package.json (JavaScript) or a \
+The sources are in the directories `builder`, `destination` and `answers`, each with a Cargo.toml (Rust), a package.json (JavaScript or TypeScript) or a \
 requirements.txt (Python). The compilers for JavaScript and Python are installed into the tools directory, once per lock file; you \
 can delete it at any time. A part in JavaScript or Python whose sources did not change is not built again; delete its component to \
 force a build. If partner.toml pins a component with `sha256`, the new digest is written there. The library for Rust, \
@@ -97,8 +97,10 @@ impl Build {
         for (part, language) in parts {
             let made = match language {
                 Language::Rust => None,
-                Language::Javascript => Made::of(&tools, &directory, part, &javascript::OPTIONS),
-                Language::Python => Made::of(&tools, &directory, part, &[]),
+                Language::Javascript | Language::Typescript => {
+                    Made::of(&tools, &directory, part, &javascript::options())
+                }
+                Language::Python => Made::of(&tools, &directory, part, &python::OPTIONS),
             };
             let file = PathBuf::from(part.component());
             if let Some((bytes, sha256)) = made.as_ref().and_then(|made| made.is_there(&directory.join(&file))) {
@@ -186,6 +188,7 @@ fn told(directory: &Path, built: &[Built]) -> String {
         let language = match language {
             Language::Rust => "Rust",
             Language::Javascript => "JavaScript",
+            Language::Typescript => "TypeScript",
             Language::Python => "Python",
         };
         text += &format!("Built: {}, {bytes} bytes, from {language} in {seconds:.1} s\n", file.display());
@@ -213,7 +216,9 @@ async fn build(
             sdk::refresh(directory, &directory.join(part.name()))?;
             rust::build(steps, directory, part, file.path()).await?;
         }
-        Language::Javascript => javascript::build(steps, directory, part, tools, file.path()).await?,
+        Language::Javascript | Language::Typescript => {
+            javascript::build(steps, directory, part, tools, file.path()).await?;
+        }
         Language::Python => python::build(steps, directory, part, tools, file.path()).await?,
     }
     let bytes = std::fs::read(file.path()).with_context(|| format!("{} cannot be read", file.path().display()))?;

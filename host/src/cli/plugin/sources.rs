@@ -12,9 +12,16 @@ const MADE: [&str; 3] = ["target", "node_modules", "__pycache__"];
 
 /// What a part is written in, by the file that its tool reads.
 pub(super) fn language_of(sources: &Path) -> Option<Language> {
-    [("Cargo.toml", Language::Rust), ("package.json", Language::Javascript), ("requirements.txt", Language::Python)]
+    let script = if is_typescript(sources) { Language::Typescript } else { Language::Javascript };
+    [("Cargo.toml", Language::Rust), ("package.json", script), ("requirements.txt", Language::Python)]
         .into_iter()
         .find_map(|(file, language)| sources.join(file).is_file().then_some(language))
+}
+
+/// True if the part's module is in TypeScript. An author who compiles it to JavaScript first keeps that module.
+pub(super) fn is_typescript(sources: &Path) -> bool {
+    let module = sources.join(sources.file_name().unwrap_or_default());
+    module.with_extension("ts").is_file() && !module.with_extension("js").exists()
 }
 
 /// Warns of each component that is missing, unused or older than its sources. These are not errors, because a

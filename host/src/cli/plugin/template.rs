@@ -15,6 +15,7 @@ use super::sdk;
 pub(super) enum Language {
     Rust,
     Javascript,
+    Typescript,
     Python,
 }
 
@@ -45,11 +46,20 @@ const JAVASCRIPT: Starter = Starter {
     builder: include_str!("template/javascript/builder.js"),
     destination: include_str!("template/javascript/destination.js"),
     answers: include_str!("template/javascript/answers.js"),
-    beside: &[
-        ("package.json", include_str!("../../../../plugins/javascript/package.json")),
-        ("package-lock.json", include_str!("../../../../plugins/javascript/package-lock.json")),
-    ],
+    beside: &[("package.json", include_str!("template/javascript/package.json"))],
     steps: include_str!("template/javascript.md"),
+};
+
+const TYPESCRIPT: Starter = Starter {
+    source: "@PART@.ts",
+    builder: include_str!("template/typescript/builder.ts"),
+    destination: include_str!("template/typescript/destination.ts"),
+    answers: include_str!("template/typescript/answers.ts"),
+    beside: &[
+        ("package.json", include_str!("template/javascript/package.json")),
+        ("tsconfig.json", include_str!("template/typescript/tsconfig.json")),
+    ],
+    steps: JAVASCRIPT.steps,
 };
 
 const PYTHON: Starter = Starter {
@@ -57,7 +67,7 @@ const PYTHON: Starter = Starter {
     builder: include_str!("template/python/builder.py"),
     destination: include_str!("template/python/destination.py"),
     answers: include_str!("template/python/answers.py"),
-    beside: &[("requirements.txt", include_str!("../../../../plugins/python/requirements.txt"))],
+    beside: &[("requirements.txt", include_str!("template/python/requirements.txt"))],
     steps: include_str!("template/python.md"),
 };
 
@@ -66,6 +76,7 @@ impl Language {
         match self {
             Self::Rust => RUST,
             Self::Javascript => JAVASCRIPT,
+            Self::Typescript => TYPESCRIPT,
             Self::Python => PYTHON,
         }
     }

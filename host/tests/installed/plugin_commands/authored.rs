@@ -9,6 +9,7 @@ use waybill_tests::bundle_directory::{Tool, fault, list, wrong};
 
 use super::npm_packages::{add_probe, check_probe};
 use super::onboarded::delivers;
+use super::python_library;
 
 fn answer(output: &Output) -> anyhow::Result<Value> {
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -33,6 +34,9 @@ async fn begin(language: &str, parts: &[&str]) -> anyhow::Result<()> {
     }
     if language == "typescript" {
         add_probe(&bundle)?;
+    }
+    if language == "python" {
+        python_library::add(&bundle)?;
     }
     let mut pinned = String::from_utf8(bundle.read("partner.toml")?)?;
     let built = bundle.author("build", &["--json"])?;
@@ -62,6 +66,9 @@ async fn begin(language: &str, parts: &[&str]) -> anyhow::Result<()> {
     let inspected = answer(&bundle.author("inspect", &["--json"])?)?;
     assert_eq!((inspected.get("outcome"), list(&inspected, "warnings")), (Some(&"Sound".into()), &[][..]));
     Box::pin(delivers(&bundle)).await?;
+    if language == "python" {
+        python_library::check(&bundle, &String::from_utf8_lossy(&built.stderr))?;
+    }
     if language == "typescript" { check_probe(&bundle) } else { Ok(()) }
 }
 
@@ -148,6 +155,12 @@ fn the_other_starts_in_javascript_and_python_pass() -> anyhow::Result<()> {
         passes(language, "answers")?;
     }
     Ok(())
+}
+
+#[tokio::test]
+#[ignore = "it takes a minute to build and compile; `make examples` runs it"]
+async fn a_new_builder_in_plain_javascript_passes_and_delivers() -> anyhow::Result<()> {
+    begin("javascript", &["builder"]).await
 }
 
 #[test]

@@ -1,83 +1,142 @@
-//! JavaScript: `ComponentizeJS`, in the version of the part's lock file. Of WASI it keeps randomness and the clock,
-//! which the host answers as it does for Python. Without them the compiler would put constants in their place.
+//! JavaScript and TypeScript: installs the tools and the plugin's npm packages, and runs the scripts in the folder
+//! `javascript`, which check the types, bundle the plugin and hand it to `ComponentizeJS`.
+//!
+//! The tools are those of a lock file in the program, so that all plugins share one installation. Only a plugin whose own
+//! lock file names another version of the compiler is compiled with that one.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use semver::Version;
+use serde_json::Value;
 use tokio::process::Command;
 use waybill_bundle::World;
 
+use super::reason::JAVASCRIPT_WHOLE;
 use super::steps::{Fault, Steps, answers, end_of, says};
 use super::{node, tools};
+use crate::cli::plugin::sources::is_typescript;
 
-/// The second way works with Debian 12's npm, whose own Node.js is too old for what `plugin new` writes.
+/// The second way works with Debian 12's npm, whose own Node.js is too old for the tools.
 const INSTALL: &str = "install it from nodejs.org, or run `npm install --prefix ~/node node@22` and put ~/node/node_modules/node/bin first in PATH (Debian 12's own package is version 18)";
+const COMPILER: &str = "node_modules/@bytecodealliance/componentize-js";
+const LOCK: &str = include_str!("../../../../../plugins/javascript/package-lock.json");
 
-/// A component that was made with other options is built again.
-pub(super) const OPTIONS: [&str; 4] = ["--disable", "http", "fetch-event", "stdio"];
+/// What the directory of a build starts with.
+const FILES: [(&str, &str); 7] = [
+    ("package.json", include_str!("../../../../../plugins/javascript/package.json")),
+    ("package-lock.json", LOCK),
+    ("build.js", include_str!("javascript/build.js")),
+    ("bundle.js", include_str!("javascript/bundle.js")),
+    ("exceptions.js", include_str!("javascript/exceptions.js")),
+    ("runtime.js", include_str!("javascript/runtime.js")),
+    ("types.js", include_str!("javascript/types.js")),
+];
+
+/// A component that was made with other tools or scripts is built again.
+pub(super) fn options() -> [&'static str; FILES.len()] {
+    FILES.map(|(_, text)| text)
+}
 
 pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, tools: &Path, into: &Path) -> Result<(), Fault> {
     let Some(version) = says("node", &["--version"]).await else {
         return Err(anyhow::anyhow!("Node.js, which JavaScript plugins need, was not found: {INSTALL}").into());
     };
     let sources = bundle.join(part.name());
-    let lock = sources.join("package-lock.json");
-    if !lock.is_file() {
-        return Err(Fault::Sources {
-            what: format!("{} is missing: run `npm install --package-lock-only` there", lock.display()),
-            said: String::new(),
-        });
+    let work = tempfile::tempdir().context("a temporary directory cannot be created")?;
+    for (name, text) in FILES {
+        std::fs::write(work.path().join(name), text).context("a temporary file cannot be written")?;
     }
-    is_usable(&version, &lock)?;
+    let ours = installed(steps, work.path(), &version, tools).await?;
+    let compiler =
+        if has_another_compiler(&sources)? { installed(steps, &sources, &version, tools).await? } else { ours.clone() };
+    std::os::unix::fs::symlink(ours.join("node_modules"), work.path().join("node_modules"))
+        .context("the tools cannot be linked into a temporary directory")?;
+    install_packages(steps, &sources).await?;
+
+    let (language, extension) = if is_typescript(&sources) { ("TypeScript", "ts") } else { ("JavaScript", "js") };
+    let entry = format!("{}.{extension}", part.name());
+    // The bundler names files by their real paths.
+    let real = sources.canonicalize().with_context(|| format!("{} cannot be read", sources.display()))?;
+    let request = serde_json::json!({
+        "sources": real.to_string_lossy(), "wit": bundle.join("wit").to_string_lossy(), "part": part.name(),
+        "entry": entry, "tools": ours.to_string_lossy(), "compiler": compiler.join(COMPILER).to_string_lossy(),
+        "marker": JAVASCRIPT_WHOLE, "into": into.to_string_lossy(),
+    });
+    let mut script = Command::new("node");
+    script.current_dir(work.path()).arg("build.js").arg(request.to_string());
+    match steps.run(&format!("building the {} from {language}", part.noun()), &mut script).await? {
+        None => Ok(()),
+        Some(said) => Err(Fault::Sources { what: format!("{}/{entry} does not build", part.name()), said }),
+    }
+}
+
+/// The directory of the tools that the lock file in `folder` names.
+async fn installed(steps: &Steps, folder: &Path, node: &str, tools: &Path) -> Result<PathBuf, Fault> {
+    let lock = folder.join("package-lock.json");
+    is_usable(node, &lock)?;
     if !answers("npm", &["--version"]).await {
         return Err(anyhow::anyhow!(
             "npm, which JavaScript plugins need, was not found: install it (it comes with Node.js from nodejs.org; on Debian, the package npm)"
         )
         .into());
     }
-    let directory = tools::ready(tools, "javascript", &lock, async |directory| {
+    tools::ready(tools, "javascript", &lock, async |directory| {
         for file in ["package.json", "package-lock.json"] {
-            let from = sources.join(file);
+            let from = folder.join(file);
             std::fs::copy(&from, directory.join(file))
                 .with_context(|| format!("{} cannot be copied", from.display()))?;
         }
-        let mut npm = Command::new("npm");
-        npm.args(["ci", "--no-audit", "--no-fund", "--ignore-scripts"]).current_dir(&directory);
-        match steps.run("installing the JavaScript compiler (only once)", &mut npm).await? {
+        match steps.run("installing the JavaScript compiler (only once)", &mut npm("ci", &directory)).await? {
             None => Ok(()),
-            Some(said) => Err(anyhow::anyhow!("npm could not install {}:\n{}", lock.display(), end_of(&said)).into()),
+            Some(said) => Err(anyhow::anyhow!("npm could not install the compiler:\n{}", end_of(&said)).into()),
         }
     })
-    .await?;
-    let program = directory.join("node_modules/.bin/componentize-js");
-    if !program.exists() {
-        return Err(Fault::Sources {
-            what: format!("{} does not contain @bytecodealliance/componentize-js", lock.display()),
-            said: String::new(),
-        });
-    }
-    let mut componentize = Command::new(program);
-    componentize
-        .current_dir(&sources)
-        .arg(format!("{}.js", part.name()))
-        .arg("--wit")
-        .arg(bundle.join("wit"))
-        .args(["--world-name", part.name()])
-        .args(OPTIONS)
-        .arg("--out")
-        .arg(into);
-    let Some(mut said) = steps.run(&format!("building the {} from JavaScript", part.noun()), &mut componentize).await?
-    else {
+    .await
+}
+
+/// Brings `node_modules` up to date, if the plugin has packages and no other package manager looks after them.
+async fn install_packages(steps: &Steps, sources: &Path) -> Result<(), Fault> {
+    let manifest = json(&sources.join("package.json"))?;
+    let kinds = ["dependencies", "devDependencies", "optionalDependencies"];
+    let mut names = kinds.iter().filter_map(|kind| manifest.get(kind)?.as_object()).flat_map(serde_json::Map::keys);
+    // Earlier releases wrote the compiler into each plugin's package.json.
+    let has_packages = names.any(|name| !name.starts_with("@bytecodealliance/"));
+    if !has_packages || ["pnpm-lock.yaml", "yarn.lock", "bun.lock"].iter().any(|lock| sources.join(lock).exists()) {
         return Ok(());
-    };
-    // The compiler only counts syntax errors, so Node.js is asked where they are.
-    let mut check = Command::new("node");
-    check.current_dir(&sources).args(["--check", &format!("{}.js", part.name())]);
-    if let Some(checked) = steps.run("looking for the mistake", &mut check).await? {
-        said = format!("{checked}\n{said}");
     }
-    Err(Fault::Sources { what: format!("{}/{0}.js does not build", part.name()), said })
+    match steps.run("installing the plugin's packages", &mut npm("install", sources)).await? {
+        None => Ok(()),
+        Some(said) => {
+            let manifest = sources.join("package.json");
+            Err(anyhow::anyhow!("npm could not install the packages of {}:\n{said}", manifest.display()).into())
+        }
+    }
+}
+
+/// No script of a package is run.
+fn npm(command: &str, directory: &Path) -> Command {
+    let mut npm = Command::new("npm");
+    npm.args([command, "--no-audit", "--no-fund", "--ignore-scripts", "--include=dev"]).current_dir(directory);
+    npm
+}
+
+fn has_another_compiler(sources: &Path) -> Result<bool, Fault> {
+    let lock = sources.join("package-lock.json");
+    if !lock.is_file() {
+        return Ok(false);
+    }
+    let version = |lock: &Value| lock.get("packages")?.get(COMPILER)?.get("version").cloned();
+    let ours = serde_json::from_str(LOCK).context("the program's own lock file cannot be read")?;
+    Ok(version(&json(&lock)?).is_some_and(|theirs| Some(theirs) != version(&ours)))
+}
+
+fn json(path: &Path) -> Result<Value, Fault> {
+    let text = std::fs::read(path)
+        .and_then(waybill_rules::text::from_file)
+        .with_context(|| format!("{} cannot be read", path.display()))?;
+    serde_json::from_str(&text)
+        .map_err(|error| Fault::Sources { what: format!("{} is not JSON", path.display()), said: error.to_string() })
 }
 
 /// Refuses a Node.js with which the compiler of the lock file does not run.
@@ -94,10 +153,5 @@ fn is_usable(version: &str, lock: &Path) -> Result<(), Fault> {
         return Ok(());
     }
     let asked: Vec<_> = unmet.iter().map(|(range, package)| format!("{package} requires {range}")).collect();
-    Err(anyhow::anyhow!(
-        "Node.js {version} cannot run the compiler in {} ({}): {INSTALL}",
-        lock.display(),
-        asked.join("; "),
-    )
-    .into())
+    Err(anyhow::anyhow!("Node.js {version} cannot run the compiler ({}): {INSTALL}", asked.join("; ")).into())
 }

@@ -2,14 +2,11 @@
 
 use crate::cli::plugin::template::Language;
 
-/// What Python says of a package that is not there.
-const NO_MODULE: &str = "ModuleNotFoundError";
-
 /// Returns the reason alone, or the whole output if no reason is found in it. rustc's output is kept whole.
 pub(super) fn reason(language: Language, said: &str) -> String {
     let found = match language {
         Language::Rust => said.to_owned(),
-        Language::Javascript => of_javascript(said),
+        Language::Javascript | Language::Typescript => of_javascript(said),
         Language::Python => of_python(said),
     };
     if found.trim().is_empty() { said.to_owned() } else { found }
@@ -20,36 +17,27 @@ fn of_python(said: &str) -> String {
     let reason = before(&before(said, "Stack backtrace:"), "Caused by:");
     // The compiler is itself a Python program, whose own error wraps the plugin's.
     let reason = reason.split_once("AssertionError: ").map_or(reason.as_str(), |(_, guests)| guests);
-    // The sources are mounted under a name of the compiler's.
-    let reason = reason.replace("File \"/0/", "File \"").trim_end().to_owned();
-    if reason.contains(NO_MODULE) {
-        return format!(
-            "{reason}\nA plugin can import Python's standard library, and pure Python modules next to it: copy the package there."
-        );
-    }
-    reason
+    let mut is_ours = false;
+    let authors = reason.lines().filter(|line| {
+        // A frame's source lines are indented further than its first line.
+        is_ours = line.contains("/waybill_entry.py\"") || (is_ours && line.starts_with("    "));
+        !is_ours
+    });
+    // The sources and the packages are mounted under names of the compiler's.
+    authors
+        .collect::<Vec<_>>()
+        .join("\n")
+        .replace("File \"/0/", "File \"")
+        .replace("File \"/1/", "File \"")
+        .trim_end()
+        .to_owned()
 }
 
-/// Keeps the output up to the first error, without the place in the compiler that threw it.
+/// The line that the script for JavaScript prints between the reason and the compiler's own output.
+pub(super) const JAVASCRIPT_WHOLE: &str = "The compiler's full output:";
+
 fn of_javascript(said: &str) -> String {
-    if said.contains("unknown imported function: 'wasi:random/") {
-        return "The module asks for a random value at its top level. That code runs once, during the build, so every job would get the same value: move the call into a function.".to_owned();
-    }
-    let ours = |line: &&str| {
-        let line = line.trim_start();
-        !line.starts_with("at ") && !line.starts_with("Node.js v")
-    };
-    let lines: Vec<&str> = said.lines().filter(ours).collect();
-    let error = lines.iter().position(|line| line.split(':').next().is_some_and(is_error));
-    let end = error.map_or(lines.len(), |error| error + 1);
-    let thrown_inside = lines.iter().take(end).any(|line| line.contains("/node_modules/"));
-    let start = error.filter(|_| thrown_inside).unwrap_or(0);
-    lines.get(start..end).unwrap_or_default().join("\n")
-}
-
-/// `SyntaxError`, `Error` and the like.
-fn is_error(word: &str) -> bool {
-    word.ends_with("Error") && word.chars().all(char::is_alphanumeric)
+    said.split_once(JAVASCRIPT_WHOLE).map_or(said, |(reason, _)| reason.trim_end()).to_owned()
 }
 
 #[cfg(test)]
@@ -69,19 +57,17 @@ mod tests {
             "  File \"/0/builder.py\", line 243\n    def broken(:\n               ^\nSyntaxError: invalid syntax";
         assert_eq!(reason(Language::Python, &said(syntax)), syntax.replace("/0/", ""));
         let import = "ModuleNotFoundError: No module named 'requests'";
-        let told = reason(Language::Python, &said(import));
-        assert!(told.starts_with(import) && told.contains("standard library") && !told.contains("anyhow"), "{told}");
+        let ours = "  File \"/2/waybill_entry.py\", line 9, in start\n    __import__(module)\n    ~~~^^^";
+        assert_eq!(reason(Language::Python, &said(&format!("{ours}\n{import}"))), import);
         assert_eq!(reason(Language::Python, "killed"), "killed");
         assert_eq!(reason(Language::Python, "Stack backtrace:\n 0: x"), "Stack backtrace:\n 0: x");
     }
 
     #[test]
     fn of_a_javascript_compiler_the_frames_are_left_out() {
-        let checked =
-            "file:///acme/builder/builder.js:1\nexport function build( {{ }\n ^\nSyntaxError: Unexpected token";
-        let thrown = "file:///t/node_modules/componentize.js:639\n    throw new Error(\n    ^\nError: failed to parse JS source\n    at parse (file:///t/x.js:1:2)\nNode.js v20.1.0";
-        assert_eq!(reason(Language::Javascript, &format!("{checked}\n    at x\n{thrown}")), checked);
-        assert_eq!(reason(Language::Javascript, thrown), "Error: failed to parse JS source");
+        let thrown = "Error: no amount\n  in builder.js:3";
+        let said = format!("{thrown}\n{JAVASCRIPT_WHOLE}\nError: Failed to initialize\n    at componentize");
+        assert_eq!(reason(Language::Javascript, &said), thrown);
         assert_eq!(reason(Language::Javascript, "killed"), "killed");
         assert_eq!(reason(Language::Rust, "error\n   at x"), "error\n   at x");
     }

@@ -1,0 +1,33 @@
+// Builds the partner's file: a header, a line for each row, and a trailer that counts them.
+
+import type { Built, Declaration, File, Job } from 'waybill:partner/builder@0.4.0';
+import { open } from 'waybill:partner/source@0.4.0';
+
+export function declare(): Declaration[] {
+  return [{ name: 'sender', kind: { tag: 'text' }, required: true }];
+}
+
+/** Called when the bundle is loaded. Throw `{ tag: 'invalid', val: 'why' }` to refuse the settings. */
+export function check(_job: Job) {}
+
+export function build(job: Job, output: File): Built {
+  const encoder = new TextEncoder();
+  const plain = (field: unknown) => String(field).replaceAll(/[|\r\n]/g, ' ');
+  const line = (...fields: unknown[]) => output.write(encoder.encode(`${fields.map(plain).join('|')}\n`));
+
+  line('HEADER', job.settings.find(({ name }) => name === 'sender')?.value, job.deliveryKey);
+  const rows = open('contacts', job.scope);
+  let count = 0n;
+  for (let batch = rows.next(500); batch.length > 0; batch = rows.next(500)) {
+    for (const [number, name, city, newsletter] of batch) {
+      count += 1n;
+      if (number.tag === 'null' || name.tag === 'null' || city.tag === 'null') {
+        // A failure's text is shown to the operators: name the place, and do not quote the row.
+        throw { tag: 'other', val: `row ${count} lacks a number, a name or a city` };
+      }
+      line(number.val, name.val, city.val, newsletter.tag === 'boolean' && newsletter.val ? 'Y' : 'N');
+    }
+  }
+  line('TRAILER', count);
+  return { rows: count };
+}
