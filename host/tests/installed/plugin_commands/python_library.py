@@ -5,6 +5,8 @@ def libraries():
     import datetime
     import importlib.metadata
     import pathlib
+    import pydoc
+    import subprocess
     import zipfile
     import zoneinfo
 
@@ -12,7 +14,7 @@ def libraries():
     import xlsxwriter
 
     yield "€".encode("cp1252").hex(), "ä".encode("utf-8-sig").hex(), "ä".encode("cp037").hex()
-    yield "日".encode("shift_jis").hex()
+    yield "日".encode("shift_jis").hex(), pydoc.locate("subprocess") is subprocess
     yield datetime.datetime.strptime("1 Jul 2026", "%d %b %Y").replace(tzinfo=zoneinfo.ZoneInfo("Europe/Berlin"))
     yield markupsafe.escape("<"), importlib.metadata.version("xlsxwriter")
     yield [path.read_text() for path in pathlib.Path(__file__).parent.glob("*.txt") if path.stem != "requirements"]

@@ -15,7 +15,7 @@ EINVAL ENOTEMPTY EEXIST
 EPERM ENOENT ENOTDIR
 b'\x00ab\x00' ['left']
 80 efbbbfc3a4 43
-93fa
+93fa True
 2026-07-01 00:00:00+02:00
 &lt; 3.2.9
 ['packed']

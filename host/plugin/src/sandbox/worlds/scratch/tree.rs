@@ -193,23 +193,20 @@ impl Tree {
 
     pub fn resize(&mut self, file: NodeId, size: usize, consumption: &mut Consumption) -> Result<(), FileError> {
         let bytes = self.bytes_mut(file)?;
-        match size.checked_sub(bytes.len()) {
-            Some(more) => {
-                consumption.grow_files(more).map_err(FileError::Full)?;
-                if size > bytes.capacity() {
-                    // A vector would double, and so hold far more than is counted.
-                    bytes.try_reserve_exact(more + size / 8).map_err(|error| {
-                        FileError::Full(HostTrap::Host(format!("the system refused memory for /tmp: {error}")))
-                    })?;
-                }
-                bytes.resize(size, 0);
-            }
-            None => {
-                consumption.shrink_files(bytes.len() - size);
-                bytes.truncate(size);
-                bytes.shrink_to_fit();
-            }
+        let Some(more) = size.checked_sub(bytes.len()) else {
+            consumption.shrink_files(bytes.len() - size);
+            bytes.truncate(size);
+            bytes.shrink_to_fit();
+            return Ok(());
+        };
+        consumption.grow_files(more).map_err(FileError::Full)?;
+        if size > bytes.capacity() {
+            // A vector would double, and so hold far more than is counted.
+            bytes.try_reserve_exact(more + size / 8).map_err(|error| {
+                FileError::Full(HostTrap::Host(format!("the system refused memory for /tmp: {error}")))
+            })?;
         }
+        bytes.resize(size, 0);
         Ok(())
     }
 

@@ -21,7 +21,7 @@ LIBRARY, BINDINGS, SOURCES, PACKAGES = "/python", "/world", "/0", "/1"
 # The compiler's own helpers.
 BUNDLED = "/bundled"
 # These parts of the standard library need a screen or an installation, and would only add to the size.
-LEFT_OUT = {"_pyrepl", "curses", "ensurepip", "idlelib", "pydoc_data", "tkinter", "turtle.py", "turtledemo", "venv"}
+LEFT_OUT = {"curses", "ensurepip", "idlelib", "pydoc_data", "tkinter", "turtle.py", "turtledemo", "venv"}
 # A host loads components of up to 64 MiB, and Python itself needs about 20.
 MOST_PACKED_BYTES = 40 << 20
 # The time of every packed file is 1980-01-02, because a ZIP archive cannot hold times before 1980.
@@ -44,8 +44,10 @@ def start(module: str, native: dict[str, str]) -> type:
     check_size()
     serve_packed_files()
 
-    # Each call would otherwise compile these again when it first needs them.
+    # Each call would otherwise compile these again when it first needs them. `selectors`, which many modules import,
+    # also tries to wait while it is imported, which would end a call.
     import _strptime  # noqa: F401
+    import selectors  # noqa: F401
     import tempfile
     import traceback
 
