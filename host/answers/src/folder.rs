@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_remote::{ConnectError, Session, SessionCache};
 use waybill_rules::job::facts::{Entry, Found};
-use waybill_spool::SpoolFile;
+use waybill_spool::{Draft, SpoolFile};
 use waybill_store::answers::fetching::{self, StoredContent};
 use waybill_store::{self as store, SessionSlot};
 
@@ -15,8 +16,6 @@ use crate::visit::Visit;
 
 /// The most answers that one listing takes.
 const MOST_LISTED: usize = 100_000;
-/// How much of a file one request reads.
-const BLOCK_BYTES: u32 = 4 << 20;
 /// A new file is fetched only if it stays unchanged for this long, because the partner may still be writing it.
 const UNCHANGED_FOR: Duration = Duration::from_secs(1);
 const SESSION_WITHIN: Duration = Duration::from_mins(1);
@@ -103,20 +102,26 @@ async fn download(visit: &Visit<'_>, session: &Session, file: &Entry) -> Result<
     if file.bytes > Some(visit.rules.most_bytes) {
         return Ok(Download::TooLarge);
     }
-    let mut draft = visit.spool.create(u64::MAX)?;
-    loop {
-        let block = session.read(&file.name, draft.bytes(), BLOCK_BYTES).await.map_err(failed)?;
-        draft.write(&block).await?;
-        if draft.bytes() > visit.rules.most_bytes {
-            return Ok(Download::TooLarge);
-        }
-        if block.len() < BLOCK_BYTES as usize {
-            break;
-        }
-    }
+    let (blocks, arriving) = mpsc::channel(2);
+    let sending = waybill_remote::download(session, &file.name, file.bytes.unwrap_or_default(), blocks);
+    let (sent, written) = tokio::join!(sending, write_blocks(visit, arriving));
+    let Some(draft) = written? else { return Ok(Download::TooLarge) };
+    sent.map_err(failed)?;
     // Some servers remove a file once it has been read. Then this copy is the only one, whatever the server says next.
     if matches!(session.stat(&file.name).await, Ok(after @ Found::Present(_)) if after != before) {
         return Ok(Download::Changing);
     }
     Ok(Download::Whole(draft.finish().await?))
+}
+
+/// Returns `None` as soon as the file is too large, which ends its download.
+async fn write_blocks(visit: &Visit<'_>, mut blocks: mpsc::Receiver<Vec<u8>>) -> Result<Option<Draft>, RoundError> {
+    let mut draft = visit.spool.create(u64::MAX)?;
+    while let Some(block) = blocks.recv().await {
+        draft.write(&block).await?;
+        if draft.bytes() > visit.rules.most_bytes {
+            return Ok(None);
+        }
+    }
+    Ok(Some(draft))
 }

@@ -13,7 +13,7 @@ use pgp::packet::{PublicKey, PublicSubkey, Signature, SignatureType};
 use pgp::types::{KeyDetails as _, Password, Seipdv1ReadMode, VerifyingKey};
 use time::OffsetDateTime;
 
-use crate::keys::{KeyError, Purpose, armored_blocks, read_block, usable_part};
+use crate::keys::{KeyError, Purpose, armored_blocks, read_block, refused, usable_part};
 use crate::recipient::read as read_public_keys;
 
 const CLEAR_SIGNED: &[u8] = b"-----BEGIN PGP SIGNED MESSAGE-----";
@@ -39,6 +39,24 @@ impl OpenError {
     }
 }
 
+/// Those keys of one file that can be used now.
+#[derive(Debug, Clone, Default)]
+pub struct UsableKeys {
+    pub fingerprints: Vec<String>,
+    /// When the last of them expires. It is `None` if one never does.
+    pub expires: Option<OffsetDateTime>,
+}
+
+impl UsableKeys {
+    fn add(&mut self, fingerprint: &str, expires: Option<OffsetDateTime>) {
+        let is_first = self.fingerprints.is_empty();
+        self.expires = if is_first { expires } else { self.expires.zip(expires).map(|(one, other)| one.max(other)) };
+        if !self.fingerprints.iter().any(|known| known == fingerprint) {
+            self.fingerprints.push(fingerprint.to_owned());
+        }
+    }
+}
+
 /// The operator's private keys. Those that have expired still decrypt.
 pub struct DecryptionKeys {
     keys: Vec<SignedSecretKey>,
@@ -53,6 +71,34 @@ impl DecryptionKeys {
             keys.extend(read_block(block).ok_or_else(unreadable)?);
         }
         if keys.is_empty() { Err(unreadable()) } else { Ok(Self { keys, passphrase: passphrase.into() }) }
+    }
+
+    /// The keys to which a partner can encrypt now. It is an error if there is none, or if one cannot be unlocked.
+    pub fn usable(&self, now: OffsetDateTime) -> Result<UsableKeys, KeyError> {
+        let (mut usable, mut refusal) = (UsableKeys::default(), None);
+        for whole in &self.keys {
+            let public = whole.to_public_key();
+            let part = match usable_part(&public, Purpose::Encryption, now) {
+                Ok(part) => part,
+                Err(error) => {
+                    refusal = Some(error);
+                    continue;
+                }
+            };
+            let is_unlocked = match part.subkey.and_then(|index| public.public_subkeys.get(index)) {
+                None => whole.primary_key.unlock(&self.passphrase, |_, _| Ok(())).is_ok(),
+                Some(wanted) => whole.secret_subkeys.iter().any(|subkey| {
+                    subkey.key.fingerprint() == wanted.fingerprint()
+                        && subkey.key.unlock(&self.passphrase, |_, _| Ok(())).is_ok()
+                }),
+            };
+            if !is_unlocked {
+                let why = "cannot decrypt; if it has a passphrase, check decryption_passphrase_file or decryption_passphrase_env";
+                return Err(refused(&public, why));
+            }
+            usable.add(&format!("{:X}", public.fingerprint()), part.expires);
+        }
+        refusal.filter(|_| usable.fingerprints.is_empty()).map_or(Ok(usable), Err)
     }
 
     fn decrypt<'a>(&self, message: Message<'a>) -> Result<Message<'a>, OpenError> {
@@ -82,6 +128,7 @@ impl DecryptionKeys {
 pub struct SenderKeys {
     /// Each with the fingerprint of its primary key.
     parts: Vec<(String, SigningPart)>,
+    pub usable: UsableKeys,
 }
 
 enum SigningPart {
@@ -115,23 +162,25 @@ impl SigningPart {
 impl SenderKeys {
     /// Keys that have expired or were revoked are left out. It is an error if none remains.
     pub fn read(armored: &str, now: OffsetDateTime) -> Result<Self, KeyError> {
-        let (mut parts, mut refusal) = (Vec::new(), None);
+        let (mut parts, mut usable, mut refusal) = (Vec::new(), UsableKeys::default(), None);
         for whole in read_public_keys(armored)? {
             let fingerprint = format!("{:X}", whole.fingerprint());
             refusal = usable_part(&whole, Purpose::Signing, now).err().or(refusal);
             let with = |public_subkeys| SignedPublicKey { public_subkeys, ..whole.clone() };
-            if usable_part(&with(Vec::new()), Purpose::Signing, now).is_ok() {
+            if let Ok(part) = usable_part(&with(Vec::new()), Purpose::Signing, now) {
+                usable.add(&fingerprint, part.expires);
                 parts.push((fingerprint.clone(), SigningPart::Primary(whole.primary_key.clone())));
             }
             for subkey in &whole.public_subkeys {
-                if usable_part(&with(vec![subkey.clone()]), Purpose::Signing, now)
-                    .is_ok_and(|part| part.subkey.is_some())
+                if let Ok(part) = usable_part(&with(vec![subkey.clone()]), Purpose::Signing, now)
+                    && part.subkey.is_some()
                 {
+                    usable.add(&fingerprint, part.expires);
                     parts.push((fingerprint.clone(), SigningPart::Subkey(subkey.key.clone())));
                 }
             }
         }
-        refusal.filter(|_| parts.is_empty()).map_or(Ok(Self { parts }), Err)
+        refusal.filter(|_| parts.is_empty()).map_or(Ok(Self { parts, usable }), Err)
     }
 
     /// The fingerprint of the first key for which `verify` finds a valid signature.

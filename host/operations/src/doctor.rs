@@ -354,7 +354,7 @@ impl Examination {
             problem(
                 "keys",
                 expiries().filter_map(|one| Some(format!("{} cannot be used: {}", one.what, one.unusable.as_ref()?))),
-                "Jobs of these destinations wait. Correct the key, then run `waybill partner check`.",
+                "Jobs of these destinations wait, or their answers cannot be read if the key is for those. Correct the key, then run `waybill partner check`.",
             ),
             note(
                 "expiry_unknown",

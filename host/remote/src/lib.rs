@@ -17,6 +17,7 @@
 mod account;
 mod check;
 pub mod directory;
+mod download;
 mod error;
 pub mod gate;
 mod journal;
@@ -42,6 +43,7 @@ pub use check::folders::CheckFolders;
 pub use check::form::{OPENING_TERMS, choose_form, choose_form_in};
 pub use check::proof::{ScratchNames, ServerProof, TrialResult, prove};
 pub use check::run::{CheckPlan, CheckResult, ServerVisibility, check_server};
+pub use download::download;
 pub use error::{ConnectError, CreateError, RemoteError};
 pub use gate::PublishPermit;
 pub use journal::{Fence, FenceRefused, Journal};

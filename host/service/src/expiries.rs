@@ -8,7 +8,7 @@ use time::OffsetDateTime;
 use tokio::sync::Mutex;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use waybill_plugin::{Destination, Registry};
+use waybill_plugin::{AnswerKeys, Bundle, Destination, Registry};
 use waybill_remote::Endpoint;
 use waybill_store::Timestamp;
 use waybill_store::hosts::Expiry;
@@ -19,8 +19,9 @@ pub(crate) struct Expiries {
     keys: Mutex<KeyEnds>,
 }
 
-/// A cache by destination and settings digest: when the keys were read, and when they expire.
-type KeyEnds = HashMap<(uuid::Uuid, String), (Instant, Vec<Expiry>)>;
+/// A cache by destination and the digests of its settings and its rules for answers: when the keys were read, and when
+/// they expire.
+type KeyEnds = HashMap<(uuid::Uuid, String, Option<String>), (Instant, Vec<Expiry>)>;
 
 impl Expiries {
     pub fn new(certificates: BTreeSet<PathBuf>) -> Self {
@@ -35,10 +36,12 @@ impl Expiries {
                 if let Endpoint::Objects(bucket) = &destination.endpoint {
                     files.extend(bucket.ca_file.clone());
                 }
-                let known = (destination.id, destination.digests.settings.clone());
+                let of_answers = destination.answer_rules().map(|rules| rules.digest.clone());
+                let known = (destination.id, destination.digests.settings.clone(), of_answers);
                 if !keys.contains_key(&known) {
-                    let own = destination.clone();
-                    let ends = tokio::task::spawn_blocking(move || key_ends(&own)).await.unwrap_or_default();
+                    let (bundle, own) = (bundle.clone(), destination.clone());
+                    let read = move || [key_ends(&own), answer_key_ends(&bundle, &own)].concat();
+                    let ends = tokio::task::spawn_blocking(read).await.unwrap_or_default();
                     keys.insert(known.clone(), (Instant::now(), ends));
                 }
                 all.extend(keys.get(&known).into_iter().flat_map(|(_, ends)| ends).cloned());
@@ -79,4 +82,19 @@ fn key_ends(destination: &Destination) -> Vec<Expiry> {
         unusable: Some(error.why),
     }));
     all
+}
+
+/// When the last decryption key and the last key of `signed_by` expire, or why they cannot be used. It blocks to read files.
+fn answer_key_ends(bundle: &Bundle, destination: &Destination) -> Vec<Expiry> {
+    let Some(terms) = bundle.manifest.answers() else { return Vec::new() };
+    let AnswerKeys { decryption, senders } = AnswerKeys::check(destination, terms);
+    let ends = [("decrypts", decryption), ("signs", senders)].into_iter().filter_map(|(purpose, keys)| {
+        let (at, unusable) = match keys? {
+            Ok(keys) => (Some(keys.expires?), None),
+            Err(error) => (error.expired, error.expired.is_none().then_some(error.why)),
+        };
+        let what = format!("the OpenPGP key that {purpose} the answers of {}", destination.name);
+        Some(Expiry { what, at: at.map(Timestamp), unusable })
+    });
+    ends.collect()
 }

@@ -1,5 +1,6 @@
 //! Compares a destination's server with its contract, by a new server check or by the recorded one.
 
+mod answers;
 mod keys;
 mod queries;
 mod recorded;

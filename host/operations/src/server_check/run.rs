@@ -15,7 +15,7 @@ use waybill_rules::job::names::{NamePattern, Parts};
 use waybill_rules::job::read_back;
 use waybill_store::{self as store, CheckedServer, DestinationState, FinishedCheck, Pool, ServerFindings};
 
-use super::queries;
+use super::{answers, queries};
 use crate::command_line::resume;
 use crate::error::{OperationError, RefusalKind};
 
@@ -69,6 +69,7 @@ pub async fn check(
     let (reached, described) = tokio::join!(reach(destination, manifest), destination.describe_queries(QUERY_WITHIN));
     let recorded = store::keep_check(pool, finished(destination, by, &reached)?).await?;
     let state = store::destination_state(pool, destination.id).await?;
+    let folder = if let Reached::Proven { answers, .. } = &reached { answers.clone() } else { None };
     let mut report = report(
         destination,
         manifest,
@@ -81,14 +82,18 @@ pub async fn check(
     if report.server.is_some() {
         report.findings.extend(super::keys::next_login_key(destination).await);
     }
-    let own = destination.clone();
-    let findings = tokio::task::spawn_blocking(move || [super::keys::zip_password(&own), super::keys::finding(&own)]);
-    for keys in findings.await?.into_iter().flatten() {
-        if keys.stands == FindingStatus::Contradicts && report.refusal.is_none() {
+    let (own, terms) = (destination.clone(), manifest.answers().cloned());
+    let keys = tokio::task::spawn_blocking(move || {
+        let of_files = super::keys::zip_password(&own).into_iter().chain(super::keys::finding(&own));
+        of_files.chain(terms.iter().flat_map(|terms| answers::keys(&own, terms))).collect::<Vec<_>>()
+    });
+    // These are no terms of the contract, so a fault makes the check fail without contradicting it.
+    for finding in keys.await?.into_iter().chain(folder) {
+        if finding.stands == FindingStatus::Contradicts && report.refusal.is_none() {
             (report.outcome, report.refusal, report.problem) =
-                ("NotPossible", Some(RefusalKind::Conflict), Some(keys.sentence));
+                ("NotPossible", Some(RefusalKind::Conflict), Some(finding.sentence));
         } else {
-            report.findings.push(keys);
+            report.findings.push(finding);
         }
     }
     Ok(report)
@@ -102,18 +107,14 @@ pub async fn check_unrecorded(destination: &Destination, manifest: &Manifest) ->
 /// How far a check came.
 enum Reached {
     /// No session could be opened. `again` is true if trying again may help.
-    Nothing {
-        problem: String,
-        again: bool,
-    },
+    Nothing { problem: String, again: bool },
     /// A session was opened, but nothing was proven.
-    Server {
-        facts: ServerFacts,
-        problem: String,
-    },
+    Server { facts: ServerFacts, problem: String },
     Proven {
         facts: ServerFacts,
         check: Box<remote::CheckResult>,
+        /// What listing the folder of answers showed.
+        answers: Option<Finding>,
     },
 }
 
@@ -132,9 +133,10 @@ async fn reach(destination: &Destination, manifest: &Manifest) -> Reached {
     let facts = session.server().clone();
     let plan = destination.check_plan(manifest);
     let checked = remote::check_server(&session, &scratch, &plan, &CancellationToken::new()).await;
+    let answers = answers::folder(&session, destination).await;
     session.close().await;
     match checked {
-        Ok(check) => Reached::Proven { facts, check: Box::new(check) },
+        Ok(check) => Reached::Proven { facts, check: Box::new(check), answers },
         Err(error) if !error.is_refusal() => {
             Reached::Nothing { problem: format!("the check was interrupted: {error}"), again: true }
         }
@@ -179,7 +181,7 @@ fn finished(destination: &Destination, requested_by: String, reached: &Reached) 
     let (server, result) = match reached {
         Reached::Nothing { problem, .. } => (None, Err(problem.clone())),
         Reached::Server { facts, problem } => (Some(server(facts)?), Err(problem.clone())),
-        Reached::Proven { facts, check } => {
+        Reached::Proven { facts, check, .. } => {
             let (proof, seen) = (serde_json::to_value(&check.proof)?, serde_json::to_value(&check.seen)?);
             (Some(server(facts)?), Ok(ServerFindings { proof, seen }))
         }
@@ -200,7 +202,7 @@ fn report(
     let (server, seen, problem, findings) = match reached {
         Reached::Nothing { problem, .. } => (None, None, Some(problem), Vec::new()),
         Reached::Server { facts, problem } => (Some(facts), None, Some(problem), Vec::new()),
-        Reached::Proven { facts, check } => {
+        Reached::Proven { facts, check, .. } => {
             let mut found = findings(&FindingInputs {
                 banner: &facts.banner,
                 proof: &check.proof,

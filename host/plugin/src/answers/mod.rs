@@ -3,6 +3,7 @@
 //! The reader only points to words. The host cuts them out of its own copy, and looks up what they mean. No error from
 //! here quotes the answer, apart from a short word for a result.
 
+mod keys;
 mod opening;
 
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use waybill_rules::answers::Finding;
 use waybill_rules::job::facts::Sha256;
 use waybill_spool::{Spool, SpoolFile};
 
+pub use self::keys::AnswerKeys;
 use crate::bundle::{Bundle, LoadedReader};
 use crate::destination::Destination;
 use crate::sandbox::bindings::findings::FileKind;

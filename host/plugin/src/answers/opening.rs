@@ -3,15 +3,13 @@
 use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::sync::OnceLock;
 
-use time::OffsetDateTime;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use waybill_bundle::{AnswerTerms, Packing};
-use waybill_envelope::{self as envelope, DecryptionKeys, KeyError, OpenError, Opened, Opener, SenderKeys};
-use waybill_remote::SecretRef;
+use waybill_envelope::{self as envelope, OpenError, Opened};
 use waybill_spool::{Spool, SpoolError, SpoolFile};
 
-use super::AnswerError;
+use super::{AnswerError, keys};
 use crate::destination::Destination;
 
 const BLOCK_BYTES: usize = 256 << 10;
@@ -53,7 +51,8 @@ impl Layers {
         let is_sample = self.destination.is_rehearsed();
         let mut opened = Opened::default();
         if envelope::is_openpgp(&start(&file)?) || (self.terms.signed_by.is_some() && !is_sample) {
-            let opener = self.destination.opener(&self.terms).map_err(|error| AnswerError::Unreadable(error.why))?;
+            let opener =
+                keys::opener(&self.destination, &self.terms).map_err(|error| AnswerError::Unreadable(error.why))?;
             (file, opened) = self.convert(&file, |input, output| opener.open(input, output))?;
         }
         let begins = start(&file)?;
@@ -106,25 +105,6 @@ impl Layers {
             "it has more than {} MiB, before or after it is unpacked; if that size is expected, raise most_mib under [answers] in partner.toml",
             self.terms.most_mib
         ))
-    }
-}
-
-impl Destination {
-    /// Reads and checks the keys with which its answers are decrypted and verified. It reads files, and so blocks.
-    #[expect(clippy::disallowed_methods, reason = "a key ends by the calendar, also where there is no database")]
-    pub fn opener(&self, terms: &AnswerTerms) -> Result<Opener, KeyError> {
-        let decryption = self.version().decryption_key.as_ref().map(|private| {
-            let read =
-                |secret: &SecretRef| secret.read().map_err(|error| KeyError::new(format!("for decrypting, {error}")));
-            let passphrase = private.passphrase.as_ref().map(read).transpose()?.unwrap_or_default();
-            DecryptionKeys::read(&read(&private.key)?, &passphrase)
-                .map_err(|error| KeyError::new(format!("the decryption {}: {error}", private.key)))
-        });
-        let senders = terms.signed_by.as_ref().map(|file| {
-            SenderKeys::read(terms.public_keys.as_deref().unwrap_or_default(), OffsetDateTime::now_utc())
-                .map_err(|error| KeyError { why: format!("{file} (`signed_by` under [answers]): {error}"), ..error })
-        });
-        Ok(Opener { decryption: decryption.transpose()?, senders: senders.transpose()? })
     }
 }
 

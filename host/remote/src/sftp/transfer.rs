@@ -11,6 +11,7 @@ use futures::stream::{self, FuturesOrdered};
 use futures::{FutureExt, StreamExt};
 use russh_sftp::protocol::{FileAttributes, OpenFlags};
 use sha2::{Digest, Sha256 as Hasher};
+use tokio::sync::mpsc::Sender;
 use tokio::time::Instant;
 use waybill_rules::job::facts::Sha256;
 
@@ -57,23 +58,32 @@ impl Session {
     pub async fn read_digest(&self, name: &str, most: u64) -> Result<(Sha256, u64), RemoteError> {
         let path = self.path(name);
         self.run("READ", Duration::MAX, move |inner| async move {
-            let handle = inner
-                .reply_within(
-                    "OPEN",
-                    inner.limits.stall,
-                    inner.transport.raw.open(path, OpenFlags::READ, FileAttributes::empty()),
-                )
-                .await?
-                .handle;
+            let handle = inner.open_for_long_read(path).await?;
             let digest = inner.digest(&handle, most).await;
             inner.close_quietly(handle).await;
             digest
         })
         .await
     }
+
+    pub(crate) async fn download(&self, name: &str, expected: u64, blocks: Sender<Vec<u8>>) -> Result<(), RemoteError> {
+        let path = self.path(name);
+        self.run("READ", Duration::MAX, move |inner| async move {
+            let handle = inner.open_for_long_read(path).await?;
+            let sent = inner.send_pieces(&handle, expected, blocks).await;
+            inner.close_quietly(handle).await;
+            sent
+        })
+        .await
+    }
 }
 
 impl Inner {
+    async fn open_for_long_read(&self, path: String) -> Result<String, RemoteError> {
+        let open = self.transport.raw.open(path, OpenFlags::READ, FileAttributes::empty());
+        Ok(self.reply_within("OPEN", self.limits.stall, open).await?.handle)
+    }
+
     fn read_bytes(&self) -> u32 {
         self.transport
             .read_length
@@ -254,6 +264,27 @@ impl Inner {
             return Err(RemoteError::longer_than(most));
         }
         Ok((Sha256(hash.finalize().into()), bytes))
+    }
+
+    /// Reads to the end of the file. Past the `expected` size, only one request is in flight.
+    async fn send_pieces(&self, handle: &str, expected: u64, blocks: Sender<Vec<u8>>) -> Result<(), RemoteError> {
+        let (window, length) = (TransferWindow::for_reading(), self.read_bytes().max(READ_BYTES));
+        let (began, mut requested, mut bytes) = (Instant::now(), 0, 0);
+        let mut pieces = FuturesOrdered::new();
+        loop {
+            while pieces.is_empty() || (requested < expected && pieces.len() < window.requests(length as usize, bytes))
+            {
+                pieces.push_back(self.read_whole(handle, requested, length));
+                requested += u64::from(length);
+            }
+            let piece = self.limits.next_read(pieces.next()).await?.transpose()?.unwrap_or_default();
+            let is_last = piece.len() < length as usize;
+            bytes += piece.len() as u64;
+            if blocks.send(piece).await.is_err() || is_last {
+                return Ok(());
+            }
+            self.limits.check_read_back_time(began, bytes)?;
+        }
     }
 
     async fn reply_within<T>(

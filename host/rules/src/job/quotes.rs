@@ -63,10 +63,14 @@ pub fn fits_of_sole_delivery(
 }
 
 /// A file's name without its last extension, and without all of them, as `add_quotes` records it. An encrypted or compressed
-/// file has several extensions, each of which is a letter and up to four letters or digits.
+/// file has several extensions, each of which is a letter and up to four letters or digits. Only those of ASCII count, because
+/// the database's other letters depend on its locale.
 pub fn stems(name: &str) -> [&str; 2] {
-    let is_extension =
-        |end: &str| end.starts_with(char::is_alphabetic) && end.len() <= 5 && end.chars().all(char::is_alphanumeric);
+    let is_extension = |end: &str| {
+        end.starts_with(|first: char| first.is_ascii_alphabetic())
+            && end.len() <= 5
+            && end.bytes().all(|byte| byte.is_ascii_alphanumeric())
+    };
     let mut shortest = name;
     while let Some((stem, _)) = shortest.rsplit_once('.').filter(|(_, end)| is_extension(end)) {
         shortest = stem;

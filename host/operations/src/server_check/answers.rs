@@ -1,0 +1,58 @@
+//! The findings about the folder of a partner's answers, and about the keys that open them.
+
+use time::OffsetDateTime;
+use waybill_bundle::AnswerTerms;
+use waybill_plugin::{AnswerKeys, Destination};
+use waybill_remote::{Finding, FindingStatus, Session};
+
+use crate::words::counted;
+
+/// The most answers that are counted.
+const MOST_COUNTED: usize = 1000;
+
+/// Lists the folder. No answer is read, because a server may allow only one download.
+pub(super) async fn folder(session: &Session, destination: &Destination) -> Option<Finding> {
+    let pattern = &destination.answer_rules()?.name;
+    let (own, folder) = (pattern.clone(), pattern.folder());
+    let listed = session.list(folder, pattern.prefix(), MOST_COUNTED, move |name| own.matches(name)).await;
+    let (stands, sentence) = match listed {
+        Ok(files) => {
+            let more = if files.len() < MOST_COUNTED { "" } else { "at least " };
+            let count = counted(files.len() as u64, "file");
+            (
+                FindingStatus::Agrees,
+                format!("the folder can be listed, and has {more}{count} like {}", pattern.as_str()),
+            )
+        }
+        Err(error) if error.is_refusal() => (
+            FindingStatus::Contradicts,
+            format!(
+                "the answers' folder {folder:?} cannot be listed ({error}); have the partner create it and let us list it, or correct `name` under [answers] in partner.toml"
+            ),
+        ),
+        Err(error) => (FindingStatus::NotShown, format!("the listing was interrupted ({error}); check again")),
+    };
+    Some(Finding { about: "answers".to_owned(), stands, sentence, next: None })
+}
+
+/// One finding each for the decryption key and for `signed_by`, where they are set. This blocks while it reads the keys.
+pub(super) fn keys(destination: &Destination, terms: &AnswerTerms) -> Vec<Finding> {
+    let AnswerKeys { decryption, senders } = AnswerKeys::check(destination, terms);
+    let until = |end: OffsetDateTime| format!(", until {}", end.date());
+    let mut findings = Vec::new();
+    for (about, rule, keys) in [
+        ("decryption key", "the partner can encrypt answers to", decryption),
+        ("signed_by", "answers count if they are signed by", senders),
+    ] {
+        let (stands, sentence) = match keys {
+            None => continue,
+            Some(Ok(keys)) => {
+                let until = keys.expires.map(until).unwrap_or_default();
+                (FindingStatus::Agrees, format!("{rule} {}{until}", keys.fingerprints.join(" or ")))
+            }
+            Some(Err(error)) => (FindingStatus::Contradicts, error.why),
+        };
+        findings.push(Finding { about: about.to_owned(), stands, sentence, next: None });
+    }
+    findings
+}
