@@ -31,7 +31,7 @@ else
     cargo test --release --quiet "$@" </dev/null
 fi
 # The plugins' own tests, compiled for this machine.
-cargo test --quiet -p waybill-guest -p '*-builder' -p '*-destination' -p '*-answers' </dev/null
+cargo test --quiet -p waybill-guest -p '*-builder' -p '*-destination' -p csv-answers -p pain002-answers -p x12-answers </dev/null
 
 # What needs conda-forge: SeaweedFS, and the store's tests again, on the newest PostgreSQL.
 if [ $# -gt 0 ]; then exit; fi
