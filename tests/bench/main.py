@@ -7,6 +7,7 @@ import signal
 import sys
 import time
 
+import answers
 import growth
 import keyed_rows
 import large_files
@@ -25,6 +26,7 @@ GROUPS = {
     "keys": (keyed_rows.speed, 4),
     "record": (keyed_rows.growth, 6),
     "upload": (large_files.upload, 3),
+    "answers": (answers.reading, 3),
     "calls": (plugins.calls, 2),
     "memory": (large_files.memory, 18),
     "bundles": (plugins.bundles, 2),
