@@ -57,6 +57,25 @@ async function accessible(page) {
   );
 }
 
+/** With the variable SCREENSHOTS, pictures go into that directory. */
+async function fitsEachScreen(page, name) {
+  for (const [width, colorScheme] of [
+    [390, 'dark'],
+    [1280, 'light'],
+  ]) {
+    await page.setViewportSize({ width, height: 860 });
+    await page.emulateMedia({ colorScheme });
+    if (process.env.SCREENSHOTS)
+      await page.screenshot({
+        path: `${process.env.SCREENSHOTS}/${name}-${colorScheme}.png`,
+        fullPage: true,
+        caret: 'initial',
+      });
+    await accessible(page);
+    assert.equal(await page.evaluate('document.documentElement.scrollWidth'), width, name);
+  }
+}
+
 async function post(page, path, data) {
   const response = await page.request.post(`/v1${path}`, {
     data,
@@ -368,6 +387,24 @@ export async function rows(page) {
   await sees(page, /skipped by/);
 }
 
+export async function answers(page) {
+  await page.goto('/answers');
+  await fitsEachScreen(page, 'answers');
+  await follow(page, 'out/genuine.pgp');
+  await sees(page, 'Signed by');
+  await fitsEachScreen(page, 'answer');
+  await follow(page, 'monday');
+  await sees(page, 'Answers: 1,998 of 2,000 accepted');
+  await fitsEachScreen(page, 'answered-job');
+  await follow(page, 'Show what was not accepted');
+  await sees(page.getByRole('row', { name: /R-7/ }), 'Closed & <b>gone');
+  await fitsEachScreen(page, 'refused-rows');
+  await follow(page, 'Open the job');
+  await press(page, 'Release the refused rows…');
+  await page.getByRole('dialog').getByLabel('Dry run').uncheck();
+  await confirm(page, { Reason: 'They have new accounts' }, /Released 2 rows/);
+}
+
 export async function deadLetters(page) {
   await page.goto('/');
   await page.locator('a[href*=dead-letters]').click();
@@ -392,7 +429,6 @@ export async function tokens(page) {
   assert.equal((await page.request.get('/system/tokens')).status(), 403);
 }
 
-/** With the variable SCREENSHOTS, pictures go into that directory. */
 export async function everyPage(page) {
   await open(page, 'PO-4711');
   const own = {
@@ -414,20 +450,6 @@ export async function everyPage(page) {
   ];
   for (const [name, path] of [...Object.entries(own), ...others.map((path) => [path.replace('/', '-'), `/${path}`])]) {
     await page.goto(path);
-    for (const [width, colorScheme] of [
-      [390, 'dark'],
-      [1280, 'light'],
-    ]) {
-      await page.setViewportSize({ width, height: 860 });
-      await page.emulateMedia({ colorScheme });
-      if (process.env.SCREENSHOTS)
-        await page.screenshot({
-          path: `${process.env.SCREENSHOTS}/${name}-${colorScheme}.png`,
-          fullPage: true,
-          caret: 'initial',
-        });
-      await accessible(page);
-      assert.equal(await page.evaluate('document.documentElement.scrollWidth'), width);
-    }
+    await fitsEachScreen(page, name);
   }
 }

@@ -121,10 +121,11 @@ async fn the_database_and_a_rehearsal_give_a_name_the_same_stems() -> anyhow::Re
             "SELECT add_quotes(jsonb_populate_record(job, jsonb_build_object('expected_file_name', 'in.d/' || $2)))
                    FROM export_jobs AS job WHERE id = $1";
         sqlx::query(add).bind(job).bind(name).execute(&mut *undone).await?;
-        let read = sqlx::query_scalar("SELECT quote FROM quotes WHERE kind = 'stem' ORDER BY length(quote) DESC");
+        let read = sqlx::query_scalar("SELECT quote FROM quotes WHERE kind = 'stem' ORDER BY length(quote)");
         let recorded: Vec<String> = read.fetch_all(&mut *undone).await?;
         undone.rollback().await?;
-        let mut own = Vec::from_iter(stems(name).into_iter().filter(|stem| !stem.is_empty()));
+        let mut own: Vec<_> = stems(name).into_iter().filter(|stem| !stem.is_empty()).collect();
+        own.sort_by_key(|stem| stem.len());
         own.dedup();
         assert_eq!(recorded, own, "{name}");
     }
