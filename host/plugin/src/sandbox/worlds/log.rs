@@ -25,7 +25,14 @@ pub(super) struct Log {
 
 impl Log {
     pub(super) fn new(identity: CallIdentity) -> Self {
-        Self { identity, written: 0, dropped: 0, last_error: None, unredacted: Vec::new(), unfinished: Default::default() }
+        Self {
+            identity,
+            written: 0,
+            dropped: 0,
+            last_error: None,
+            unredacted: Vec::new(),
+            unfinished: Default::default(),
+        }
     }
 
     pub(super) fn last_error(&self) -> Option<&str> {
