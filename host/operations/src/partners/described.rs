@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use serde::Serialize;
+use serde_json::Value;
 use waybill_bundle::{AnswerTerms, Limits, Manifest, Member, MemberContent, Split};
 use waybill_plugin::{Destination, ExaminedBundle};
 use waybill_rules::job::contract::{Contract, SmallExportRule};
@@ -49,22 +50,23 @@ pub struct DescribedDestination {
     /// The names that its queries take from a job's scope.
     pub parameters: Vec<String>,
     /// Each key of its entry, such as `schedule.daily.cron`, with the value that the audit would show.
-    pub keys: BTreeMap<String, String>,
+    pub keys: BTreeMap<String, Value>,
 }
 
 impl DescribedDestination {
     fn of(destination: &Destination) -> Self {
         let version = destination.version();
-        let mut keys = version.description.clone();
         // The rest is about the manifest and the components, such as `builder component`.
         let is_of_entry =
             |key: &str| key.split('.').next().is_some_and(|first| first != "partner" && !first.contains(' '));
-        keys.retain(|key, _| is_of_entry(key));
+        // A value is written as JSON, unless it was cut or replaced by its digest.
+        let value = |shown: &str| serde_json::from_str(shown).unwrap_or_else(|_| Value::from(shown));
+        let keys = version.description.iter().filter(|(key, _)| is_of_entry(key));
         Self {
             name: destination.name.clone(),
             endpoint: destination.endpoint.to_string(),
             parameters: version.parameters.clone(),
-            keys,
+            keys: keys.map(|(key, shown)| (key.clone(), value(shown))).collect(),
         }
     }
 }

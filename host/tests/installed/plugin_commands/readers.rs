@@ -137,7 +137,7 @@ fn inspecting_shows_the_destinations_without_secrets_and_what_they_must_add() ->
     says(
         &text,
         0,
-        &["delivers to acme: /srv/acme", "queries.rows.url_env = ROWS", "settings.null =", "parameters day"],
+        &["delivers to acme: /srv/acme", "queries.rows.url_env = \"ROWS\"", "settings.null =", "parameters day"],
     );
     let document: serde_json::Value = serde_json::from_slice(&json.stdout)?;
     assert_eq!(document.pointer("/bundle/destinations/0/keys/path"), Some(&"/srv/acme".into()), "{document}");
@@ -166,7 +166,7 @@ fn what_cannot_work_is_refused_with_its_line_and_advice() -> anyhow::Result<()> 
         (with("most_mib = 4097"), "it must be from 1 to 4096"),
         (with("signed_by = 'bank.asc'"), "line 10: `signed_by`: there is no key"),
         (
-            MANIFEST.replace("['ok']", "[]").replace("['no']", "[]"),
+            MANIFEST.replace("['ok']", "[]").replace("['no']", "[]").replace("result_column = 'result'", ""),
             "line 7: the reader knows none of the partner's words",
         ),
         (

@@ -1,8 +1,9 @@
 //! Remembers which sources a component was built from, so that an unchanged plugin is not built again. No two builds of
 //! Python are identical, and a host must compile every component that it has not seen. For Rust, cargo does this itself.
 //!
-//! The tools directory holds the component's digest under the digest of its sources. The sources are all files in the
-//! bundle's directories, including lock files and the plugin interface, except the tests and the other plugin's files.
+//! The tools directory holds an empty file that is named by the digests of the sources and of the component, so that two
+//! copies of a bundle can each keep their own build. The sources are all files in the bundle's directories, including lock
+//! files and the plugin interface, except the tests and the other plugin's files.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -43,10 +44,9 @@ impl Made {
     /// The component's length and digest, if it was built from these sources. Its time is renewed, so that it does not seem
     /// outdated.
     pub fn is_there(&self, component: &Path) -> Option<(usize, Sha256)> {
-        let made = std::fs::read_to_string(&self.kept).ok()?;
         let bytes = std::fs::read(component).ok()?;
         let sha256 = Sha256(sha2::Sha256::digest(&bytes).into());
-        if made != sha256.to_string() {
+        if !self.mark(sha256).is_file() {
             return None;
         }
         if self.newest > modified(component) {
@@ -58,8 +58,12 @@ impl Made {
     /// Records the component's digest. A failure is ignored, because it only means that the plugin is built again next time.
     pub fn keep(&self, component: Sha256) {
         let kept = self.kept.parent().map_or(Ok(()), std::fs::create_dir_all);
-        if let Err(error) = kept.and_then(|()| std::fs::write(&self.kept, component.to_string())) {
+        if let Err(error) = kept.and_then(|()| std::fs::write(self.mark(component), "")) {
             tracing::debug!(%error, path = %self.kept.display(), "what was built is not remembered");
         }
+    }
+
+    fn mark(&self, component: Sha256) -> PathBuf {
+        self.kept.with_extension(component.to_string())
     }
 }
