@@ -98,9 +98,14 @@ impl Api {
     }
 
     pub async fn all_jobs(&self, filter: &str) -> anyhow::Result<Vec<Value>> {
+        self.all("jobs", filter).await
+    }
+
+    /// The items of all pages of a list.
+    pub async fn all(&self, list: &str, filter: &str) -> anyhow::Result<Vec<Value>> {
         let (mut all, mut cursor) = (Vec::new(), String::new());
         loop {
-            let mut page = self.get(&format!("jobs?limit=100&{filter}{cursor}")).await?;
+            let mut page = self.get(&format!("{list}?limit=100&{filter}{cursor}")).await?;
             all.append(page["items"].as_array_mut().unwrap());
             let Some(next) = page["next"].as_str() else { return Ok(all) };
             cursor = format!("&cursor={next}");

@@ -115,8 +115,10 @@ pub const SETS: &str = "sets";
 /// The destinations that get each row once and each change of a row, and the beginnings of their keys.
 pub const ONCE: &str = "once";
 pub const CHANGES: &str = "changes";
+/// The destination whose partner answers each file, and the beginning of its keys.
+pub const ANSWERED: &str = "answered";
 /// These destinations have their own clients and checks.
-pub const APART: [&str; 3] = [SETS, ONCE, CHANGES];
+pub const APART: [&str; 4] = [SETS, ONCE, CHANGES, ANSWERED];
 /// Where `waybill purge` writes what it removes.
 pub const PURGED: &str = "purged";
 

@@ -197,7 +197,7 @@ impl Machines {
         drop(stopped);
         sleep(A_WHILE).await;
         let _stopped = world.clients.write().await;
-        operator::accept_loss(world).await
+        operator::accept_loss(world, dice).await
     }
 }
 

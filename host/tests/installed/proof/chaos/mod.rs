@@ -2,6 +2,7 @@
 //!
 //! The seed fixes the faults' order and the clients' dice, but not the machine's timing.
 
+mod answers;
 mod clients;
 mod faults;
 mod operator;
@@ -23,7 +24,7 @@ use self::faults::{Fault, Machines};
 use self::resources::Resources;
 use self::world::World;
 use super::checker::check;
-use super::history::{History, UPLOADED, now};
+use super::history::{CHANGES, History, ONCE, UPLOADED, now};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn ops_02_nothing_is_lost_or_delivered_twice() -> anyhow::Result<()> {
@@ -73,12 +74,19 @@ async fn run(world: &World, machines: &mut Machines, seed: u64, minutes: u64) ->
     );
     let sets = world.sets.run(world, StdRng::seed_from_u64(seed << 8 | 3));
     let rows = world.rows.run(world, StdRng::seed_from_u64(seed << 8 | 4));
-    tokio::try_join!(Box::pin(faults), clients, Box::pin(sets), Box::pin(rows))?;
+    let mut answers_dice = StdRng::seed_from_u64(seed << 8 | 5);
+    let answers = world.answers.run(world, &mut answers_dice);
+    tokio::try_join!(Box::pin(faults), clients, Box::pin(sets), Box::pin(rows), Box::pin(answers))?;
 
     let scheduled = first_run..now();
-    world.schedule.end_after(world, scheduled.end).await?;
+    let single_files = async {
+        world.schedule.end_after(world, scheduled.end).await?;
+        anyhow::Ok(operator::settle(world).await)
+    };
+    let (settled, answers_settled) =
+        tokio::join!(Box::pin(single_files), Box::pin(world.answers.settle(world, &mut answers_dice)));
+    let settled = settled?;
     world.notes.borrow_mut().scheduled = scheduled;
-    let settled = operator::settle(world).await;
     let notes = world.notes.borrow().clone();
     let history = History::gather(&world.acme, &world.api, world.partner.log()?, notes).await?;
     let events = |kind: &str| world.acme.count(&format!("export_attempt_events WHERE kind LIKE '{kind}'"));
@@ -114,8 +122,10 @@ async fn run(world: &World, machines: &mut Machines, seed: u64, minutes: u64) ->
     settled?;
     world.sets.settle(world).await?;
     world.sets.check(world).await?;
-    world.rows.settle(world).await?;
+    futures::future::try_join_all([ONCE, CHANGES].map(|name| world.rows.settle(world, name))).await?;
     world.rows.check(world).await?;
+    answers_settled?;
+    world.answers.check(world).await?;
     println!("before: {before:?}\nafter:  {:?}\nclean", Resources::at_rest(world, machines, Some(&before)).await?);
     Ok(())
 }

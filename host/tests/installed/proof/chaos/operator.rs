@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use rand::rngs::StdRng;
 use serde_json::{Value, json};
 use waybill_tests::wait;
 
@@ -51,7 +52,7 @@ pub async fn settle(world: &World) -> anyhow::Result<()> {
 }
 
 /// The steps of docs/guides/restore.md from the third on.
-pub async fn accept_loss(world: &World) -> anyhow::Result<()> {
+pub async fn accept_loss(world: &World, dice: &mut StdRng) -> anyhow::Result<()> {
     anyhow::ensure!(world.api.get("database").await?["on_hold"] == true, "the loss went unnoticed");
     world.orphans.borrow_mut().extend(world.partner.temporary_files()?);
     let allowed_for = world.acme.ok(
@@ -81,6 +82,7 @@ pub async fn accept_loss(world: &World) -> anyhow::Result<()> {
     world.api.insist("POST database/acceptances", &json!({ "all": true, "lost": "some seconds" })).await?;
     world.sets.commits_were_lost();
     world.rows.commits_were_lost(world)?;
+    world.answers.commits_were_lost(world, dice)?;
     schedule::resume(world).await?;
     world.give_standing_orders().await?;
     let counter = world.api.get(&format!("destinations/{}/serial", DESTINATIONS[2])).await?;

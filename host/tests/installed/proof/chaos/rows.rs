@@ -46,9 +46,9 @@ struct Notes {
 }
 
 /// A file at the partner, with the id and version of each row.
-struct Arrived {
-    name: String,
-    rows: Vec<(i32, i32)>,
+pub struct Arrived {
+    pub name: String,
+    pub rows: Vec<(i32, i32)>,
 }
 
 impl Rows {
@@ -58,15 +58,7 @@ impl Rows {
         source.execute(TABLE).await?;
         std::fs::write(acme.path("source.url"), database.url())?;
         for (name, send) in [(ONCE, "once"), (CHANGES, "changes")] {
-            history::add_partner_with_query(acme, name, &format!("{login} {KEEPS}"), "SELECT 1 AS id");
-            let file = format!("partners/{name}/destinations.toml");
-            acme.edit(&format!("partners/{name}/partner.toml"), "{key}.csv", "{key}.rows");
-            acme.edit(&file, "SELECT 1 AS id", QUERY);
-            acme.edit(
-                &file,
-                "url_env = \"DB\"",
-                &format!("url_file = '../../source.url'\nrow_key = ['id']\nsend = '{send}'"),
-            );
+            Self::add_partner(acme, login, name, QUERY, send);
         }
         acme.edit(&format!("partners/{ONCE}/destinations.toml"), "scope = [", "keep_files = '1h'\nscope = [");
         // The check must fail with this switch, or it proves nothing.
@@ -74,6 +66,16 @@ impl Rows {
             acme.ok(&format!("psql $DB -c '{WITHOUT_CONSTRAINT}'"));
         }
         Ok(Self { source, _database: database, notes: RefCell::default() })
+    }
+
+    /// Adds a partner whose query reads the table.
+    pub fn add_partner(acme: &SftpPartner, login: &str, name: &str, query: &str, send: &str) {
+        history::add_partner_with_query(acme, name, &format!("{login} {KEEPS}"), "SELECT 1 AS id");
+        let file = format!("partners/{name}/destinations.toml");
+        acme.edit(&format!("partners/{name}/partner.toml"), "{key}.csv", "{key}.rows");
+        acme.edit(&file, "SELECT 1 AS id", query);
+        let source = format!("url_file = '../../source.url'\nrow_key = ['id']\nsend = '{send}'");
+        acme.edit(&file, "url_env = \"DB\"", &source);
     }
 
     pub async fn run(&self, world: &World, mut dice: StdRng) -> anyhow::Result<()> {
@@ -88,7 +90,7 @@ impl Rows {
             while !world.is_over.get() {
                 tokio::time::sleep(Duration::from_millis(dice.random_range(500..3000))).await;
                 let _acting = world.clients.read().await;
-                self.send_and_meddle(world, &mut dice).await?;
+                self.send_and_meddle(world, if dice.random() { ONCE } else { CHANGES }, &mut dice).await?;
             }
             anyhow::Ok(())
         };
@@ -96,8 +98,7 @@ impl Rows {
     }
 
     /// Creates a job, and now and then cancels it or replaces one that has failed.
-    async fn send_and_meddle(&self, world: &World, dice: &mut StdRng) -> anyhow::Result<()> {
-        let destination = if dice.random() { ONCE } else { CHANGES };
+    pub async fn send_and_meddle(&self, world: &World, destination: &str, dice: &mut StdRng) -> anyhow::Result<()> {
         let key = self.create(world, destination).await?;
         tokio::time::sleep(Duration::from_millis(dice.random_range(0..150))).await;
         if dice.random_ratio(1, 4) {
@@ -121,47 +122,42 @@ impl Rows {
 
     /// The steps of docs/guides/rows.md after a restore. The latest changes are simply sent again.
     pub fn commits_were_lost(&self, world: &World) -> anyhow::Result<()> {
-        let files = arrived(world)?;
+        let files = arrived_after(world, 0)?;
         self.notes.borrow_mut().losses.push(files.len());
         let rows = files.iter().filter(|file| file.name.starts_with(ONCE)).flat_map(|file| &file.rows);
-        let keys: Vec<_> = rows.map(|(id, _)| id.to_string()).collect();
-        if !keys.is_empty() {
-            std::fs::write(world.acme.path("keys.txt"), keys.join("\n"))?;
-            world.acme.ok(&format!("waybill row skip {ONCE} --keys keys.txt --reason 'their files'"));
-        }
-        for name in [ONCE, CHANGES] {
-            world.acme.ok(&format!("waybill row confirm {name} --reason 'their files'"));
-        }
-        Ok(())
+        skip_and_confirm(world, ONCE, rows.map(|(id, _)| id))?;
+        skip_and_confirm(world, CHANGES, [].iter())
     }
 
-    /// Settles all jobs, and then has one more file delivered to each partner.
-    pub async fn settle(&self, world: &World) -> anyhow::Result<()> {
-        for destination in [ONCE, CHANGES] {
-            let (mut open, mut last) = (Vec::new(), None);
-            let settled = wait::until_within(2 * wait::BOUND, "the last rows", async || {
-                world.api.resume(destination).await;
-                tokio::time::sleep(Duration::from_millis(500)).await;
-                open = attend(world, destination).await?;
-                if !open.is_empty() {
-                    return Ok(None);
-                }
-                if last.as_ref().is_some_and(|key| world.acme.path(&format!("inbox/{key}.rows")).is_file()) {
-                    return Ok(Some(()));
-                }
-                last = Some(self.create(world, destination).await?);
-                Ok(None)
-            });
-            let explained = |job: &Value| world.acme.explain(text(&job["job"])).said;
-            settled.await.with_context(|| open.last().map(explained).unwrap_or_default())?;
-        }
-        Ok(())
+    /// Settles all jobs of a destination, and then has one more file delivered to it.
+    pub async fn settle(&self, world: &World, destination: &str) -> anyhow::Result<()> {
+        let (mut open, mut last) = (Vec::new(), None);
+        let settled = wait::until_within(2 * wait::BOUND, "the last rows", async || {
+            world.api.resume(destination).await;
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            open = attend(world, destination).await?;
+            if !open.is_empty() {
+                return Ok(None);
+            }
+            if last.as_ref().is_some_and(|key| world.acme.path(&format!("inbox/{key}.rows")).is_file()) {
+                return Ok(Some(()));
+            }
+            last = Some(self.create(world, destination).await?);
+            Ok(None)
+        });
+        let explained = |job: &Value| world.acme.explain(text(&job["job"])).said;
+        settled.await.with_context(|| open.last().map(explained).unwrap_or_default())
+    }
+
+    /// The id and version of each row of the table.
+    pub async fn due(&self) -> anyhow::Result<Vec<(i32, i32)>> {
+        Ok(sqlx::query_as("SELECT id, version FROM payments").fetch_all(&self.source).await?)
     }
 
     /// Holds the files at the partner, in the order of their arrival, against the table.
     pub async fn check(&self, world: &World) -> anyhow::Result<()> {
-        let due: Vec<(i32, i32)> = sqlx::query_as("SELECT id, version FROM payments").fetch_all(&self.source).await?;
-        let (files, notes) = (arrived(world)?, self.notes.borrow());
+        let due = self.due().await?;
+        let (files, notes) = (arrived_after(world, 0)?, self.notes.borrow());
         for destination in [ONCE, CHANGES] {
             let mut latest = BTreeMap::<i32, (i32, usize)>::new();
             let (mut rows, mut repeated) = (0, 0);
@@ -190,9 +186,25 @@ impl Rows {
             );
         }
         println!("{} jobs with rows, {} files", notes.created, files.len());
-        anyhow::ensure!(due.len() > 50 && files.len() > 4, "too few rows were delivered to judge");
+        let judged = files.iter().filter(|file| file.name.starts_with(ONCE) || file.name.starts_with(CHANGES));
+        anyhow::ensure!(due.len() > 50 && judged.count() > 4, "too few rows were delivered to judge");
         Ok(())
     }
+}
+
+/// Records rows as sent, and ends the destination's wait after a restore.
+pub fn skip_and_confirm<'a>(
+    world: &World,
+    destination: &str,
+    ids: impl Iterator<Item = &'a i32>,
+) -> anyhow::Result<()> {
+    let keys: Vec<_> = ids.map(i32::to_string).collect();
+    if !keys.is_empty() {
+        std::fs::write(world.acme.path("keys.txt"), keys.join("\n"))?;
+        world.acme.ok(&format!("waybill row skip {destination} --keys keys.txt --reason 'their files'"));
+    }
+    world.acme.ok(&format!("waybill row confirm {destination} --reason 'their files'"));
+    Ok(())
 }
 
 fn has(world: &World, job: &Value) -> bool {
@@ -200,7 +212,7 @@ fn has(world: &World, job: &Value) -> bool {
 }
 
 /// Settles what three looks have not, by asking the partner. Returns the jobs that are open.
-async fn attend(world: &World, destination: &str) -> anyhow::Result<Vec<Value>> {
+pub async fn attend(world: &World, destination: &str) -> anyhow::Result<Vec<Value>> {
     let filter =
         format!("destination={destination}&status=Queued&status=Running&status=Delivering&status=OutcomeUnknown");
     let open = world.api.all_jobs(&filter).await?;
@@ -216,7 +228,8 @@ async fn attend(world: &World, destination: &str) -> anyhow::Result<Vec<Value>> 
     Ok(open)
 }
 
-fn arrived(world: &World) -> anyhow::Result<Vec<Arrived>> {
+/// The files with rows in the order of their arrival, without the first `known` ones.
+pub fn arrived_after(world: &World, known: usize) -> anyhow::Result<Vec<Arrived>> {
     let file = |name: &str| {
         let row = |line: &str| {
             let (id, version) = line.split_once(',').context("a line has no version")?;
@@ -225,5 +238,5 @@ fn arrived(world: &World) -> anyhow::Result<Vec<Arrived>> {
         let rows = world.acme.read(&format!("inbox/{name}"))?.lines().skip(1).map(row).collect::<Result<_, _>>()?;
         Ok(Arrived { name: name.to_owned(), rows })
     };
-    world.acme.read("arrived-rows.log")?.lines().map(file).collect()
+    world.acme.read("arrived-rows.log")?.lines().skip(known).map(file).collect()
 }

@@ -9,6 +9,7 @@ use waybill_tests::SftpPartner;
 use waybill_tests::api_host::listen;
 use waybill_tests::nats::NatsServer;
 
+use super::answers::Answers;
 use super::faults::Machines;
 use super::partner::Partner;
 use super::rows::Rows;
@@ -25,6 +26,7 @@ pub struct World {
     pub schedule: Schedule,
     pub sets: Sets,
     pub rows: Rows,
+    pub answers: Answers,
     pub notes: RefCell<Notes>,
     /// Each begins with its destination.
     pub keys: RefCell<Vec<String>>,
@@ -51,6 +53,7 @@ impl World {
         history::add_partner_with_query(&acme, schedule::DESTINATION, &login, schedule::QUERY);
         Sets::add_partner(&acme, &partner.login);
         let rows = Rows::add_partners(&acme, &partner.login).await?;
+        let answers = Answers::add_partner(&acme, &partner.login)?;
         for name in &DESTINATIONS[..2] {
             acme.edit(&format!("partners/{name}/destinations.toml"), "scope = [", "keep_files = '2s'\nscope = [");
         }
@@ -78,6 +81,7 @@ impl World {
             schedule,
             sets,
             rows,
+            answers,
             notes,
             keys,
             cancellations,
