@@ -48,7 +48,7 @@ async fn read_one(visit: &Visit<'_>, answer: &UnreadAnswer) -> Result<(), RoundE
         match &end {
             ReadingEnd::Read { .. } => tracing::info!(%destination, %answer, name, "an answer was read"),
             ReadingEnd::Unreadable { why } => {
-                tracing::warn!(%destination, %answer, name, why, "an answer is unreadable")
+                tracing::warn!(%destination, %answer, name, why, "an answer is unreadable");
             }
         }
     }

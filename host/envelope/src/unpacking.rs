@@ -45,12 +45,12 @@ pub fn utf16_to_utf8(mut file: impl Read, output: &mut dyn Write) -> Result<(), 
     file.read_exact(&mut mark).map_err(|_| damaged())?;
     let unit = if mark == [0xff, 0xfe] { u16::from_le_bytes } else { u16::from_be_bytes };
     let (mut bytes, mut is_whole) = (io::BufReader::new(file).bytes(), true);
-    let units = std::iter::from_fn(|| match (bytes.next()?, bytes.next()) {
-        (Ok(first), Some(Ok(second))) => Some(unit([first, second])),
-        _ => {
-            is_whole = false;
-            None
+    let units = std::iter::from_fn(|| {
+        if let (Ok(first), Some(Ok(second))) = (bytes.next()?, bytes.next()) {
+            return Some(unit([first, second]));
         }
+        is_whole = false;
+        None
     });
     let mut output = BufWriter::new(output);
     for character in char::decode_utf16(units) {

@@ -50,7 +50,7 @@ impl LoadedBundle {
         options.faults()?;
         options.tell(Progress::Loading);
         // The cases are read first, so that their faults are reported without waiting for the compiler.
-        let (mut cases, samples, known) = cases(directory, options)?;
+        let Selection { mut cases, samples, known } = select(directory, options)?;
         let needed = Arc::new(rows::needed(directory)?);
         let own = ScratchDirectory::make()?;
         let cache_dir = options.compiled.clone().unwrap_or_else(|| own.path("compiled"));
@@ -115,7 +115,15 @@ impl LoadedBundle {
     }
 }
 
-fn cases(directory: &Path, options: &Options) -> Result<(Vec<Case>, Vec<Sample>, Vec<String>), RehearsalError> {
+/// What the options select of a bundle's tests.
+struct Selection {
+    cases: Vec<Case>,
+    samples: Vec<Sample>,
+    /// The names of all cases.
+    known: Vec<String>,
+}
+
+fn select(directory: &Path, options: &Options) -> Result<Selection, RehearsalError> {
     let mut cases = case::all(&directory.join("tests")).map_err(RehearsalError::Case)?;
     let mut samples = answers::samples(&directory.join("tests"))?;
     if cases.is_empty() && samples.is_empty() {
@@ -131,7 +139,7 @@ fn cases(directory: &Path, options: &Options) -> Result<(Vec<Case>, Vec<Sample>,
         cases.retain(|case| case.name == *only);
         samples.retain(|sample| sample.name == *only);
     }
-    Ok((cases, samples, known))
+    Ok(Selection { cases, samples, known })
 }
 
 /// The rehearsal's temporary directory, for built files, the password and, by default, compiled components.

@@ -57,7 +57,7 @@ impl Quotable {
 /// `quoted` has the words by which the findings name their deliveries, and `None` if one names none.
 pub(super) fn in_words(quoted: &BTreeSet<Option<&str>>, terms: &AnswerTerms, deliveries: &[Quotable]) -> String {
     let ways = terms.ways_to_tie();
-    let explain = |word: &Option<&str>| {
+    let explain = |word: Option<&str>| {
         let Some(word) = word else {
             return if ways.contains(&TieBy::Rows) {
                 "findings that name no delivery are tied by their rows, if the destination has a `row_key`"
@@ -75,6 +75,6 @@ pub(super) fn in_words(quoted: &BTreeSet<Option<&str>>, terms: &AnswerTerms, del
             named => format!("{word:?} is {}", named.join(", and ")),
         }
     };
-    let said: Vec<String> = quoted.iter().take(EXPLAINED).map(explain).collect();
+    let said: Vec<String> = quoted.iter().take(EXPLAINED).copied().map(explain).collect();
     if said.is_empty() { "the sample has no findings to tie".to_owned() } else { said.join("; ") }
 }

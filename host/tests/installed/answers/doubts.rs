@@ -44,10 +44,10 @@ async fn a_refused_row_that_was_accepted_too_stays_withheld() -> anyhow::Result<
     acme.run("waybill row release --job b/resend-1 --refused --reason again").says(4, &["also accepted"]);
 
     // An answer about another file does not stand for an unreadable one of the same name.
-    acme.server.put("/out/status.csv", format!("{HEADER}a,1,bounced,\n"))?;
+    acme.server.put("/out/status.csv", format!("{HEADER}copy.csv,3,lost,\n"))?;
     acme.until("waybill answer list --needs-person", "out/status.csv").await?;
-    acme.server.put("/out/status.csv", format!("{HEADER}b,3,ok,as we have said\n"))?;
-    acme.until("waybill job answers b", "out/status.csv").await?;
+    acme.server.put("/out/status.csv", format!("{HEADER}a,1,ok,as we have said\n"))?;
+    acme.until("waybill job answers a", "out/status.csv").await?;
     acme.run("waybill answer list --needs-person").says(0, &["out/status.csv"]);
     Ok(())
 }
