@@ -126,7 +126,7 @@ fn passes(language: &str, part: &str) -> anyhow::Result<()> {
     let made = bundle.author("new", &["--language", language, "--part", part, "--partner", "acme-2"])?;
     let text = String::from_utf8_lossy(&made.stdout).into_owned();
     assert!(made.status.success() && text.contains(&format!(" is acme/{part}/")), "{text}");
-    assert_eq!(bundle.path().join("builder").exists(), part == "builder");
+    assert!(!bundle.path().join("builder").exists());
     assert!(String::from_utf8(bundle.read("partner.toml")?)?.contains("partner = \"acme-2\""));
     if language == "rust" {
         // Earlier releases put the library among the author's files. Such a copy is used as it is.
@@ -150,7 +150,6 @@ fn plg_07_a_new_destination_plugin_passes_with_a_built_in_builder() -> anyhow::R
 #[test]
 #[ignore = "each takes a minute to build and compile; `make examples` runs it"]
 fn the_other_starts_pass() -> anyhow::Result<()> {
-    passes("javascript", "builder")?;
     for language in ["javascript", "typescript", "python"] {
         passes(language, "destination")?;
         passes(language, "answers")?;
