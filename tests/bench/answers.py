@@ -23,7 +23,7 @@ PAYMENT = """<TxInfAndSts><StsId>S-{row}</StsId><OrgnlEndToEndId>R-{row}</OrgnlE
 <CdtrAcct><Id><IBAN>DE89370400440532013000</IBAN></Id></CdtrAcct></OrgnlTxRef></TxInfAndSts>
 """
 ACCEPTED, REFUSED = "<TxSts>ACSC</TxSts>", "<TxSts>RJCT</TxSts><StsRsnInf><Rsn><Cd>AC04</Cd></Rsn></StsRsnInf>"
-ROWS_A_MIB = 3500
+ROWS_A_MIB = 3650
 
 
 def write_report(file: Path, key: str, rows: int) -> None:
