@@ -464,7 +464,8 @@ BEGIN
            coalesce(bool_or((part).file_result = 'partly_accepted'), false) AS is_partly,
            coalesce(bool_or((part).file_result IN ('accepted', 'partly_accepted')
                             OR (accepts_unnamed_rows AND (part).file_result IS NULL)), false) AS accepts_the_rest,
-           coalesce(bool_or(accepts_unnamed_rows AND (part).file_result IS NULL), false) AS accepts_unnamed_rows,
+           coalesce(bool_or(accepts_unnamed_rows AND (part).file_result IS NULL
+                            AND NOT EXISTS (SELECT FROM public.answer_rows WHERE part_id = (part).id AND result = 'received')), false) AS accepts_unnamed_rows,
            array_agg((part).id) AS parts, (array_agg(answer_id ORDER BY listed_at DESC))[1] AS answer_id, max(listed_at) AS answered_at
     INTO whole FROM public.parts_of_job(of_job);
     SELECT count(*) FILTER (WHERE result = 'refused' AND NOT is_group), count(*) FILTER (WHERE result = 'received' AND NOT is_group),

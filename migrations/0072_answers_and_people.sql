@@ -20,11 +20,15 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION refused_rows_on_record IS 'The refused rows of a job. A row has no record if the job''s file has no such key, and is not current once it was released or has left again.';
 
+CREATE FUNCTION withholds_rows(of_record integer) RETURNS boolean LANGUAGE sql STABLE
+    RETURN (SELECT send <> 'all' FROM public.row_records WHERE id = of_record);
+COMMENT ON FUNCTION withholds_rows IS 'False if every file has all rows of the query, so that a release would change nothing.';
+
 CREATE FUNCTION count_refused_rows(of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint)
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed), count(*) FILTER (WHERE NOT is_current),
-           count(*) FILTER (WHERE is_disputed)
+    SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND withholds_rows(record_id)),
+           count(*) FILTER (WHERE NOT is_current AND withholds_rows(record_id)), count(*) FILTER (WHERE is_disputed)
     INTO releasable, released, disputed FROM refused_rows_on_record(of_job);
 END $$;
 COMMENT ON FUNCTION count_refused_rows IS 'How the refused rows of a job stand, for the logins that may not read the rows themselves.';
@@ -175,6 +179,7 @@ BEGIN
            count(*) FILTER (WHERE is_current AND is_disputed), count(*) FILTER (WHERE is_current IS NULL)
     INTO released, released_before, disputed, not_on_record FROM refused_rows_on_record(job.id);
     outcome := CASE WHEN standing.result = 'refused' THEN 'WhollyRefused' WHEN standing.is_disputed THEN 'Disputed'
+                    WHEN EXISTS (SELECT FROM refused_rows_on_record(job.id) WHERE NOT withholds_rows(record_id)) THEN 'SendsAll'
                     WHEN released = 0 THEN 'NothingToRelease' WHEN job.status <> 'Completed' THEN 'NotCompleted'
                     -- The rows may have been released, and have left again, in the lost time.
                     WHEN was_lost_since(job.publish_intended_at) THEN 'BeforeLoss' ELSE 'Released' END;

@@ -13,7 +13,7 @@ use crate::error::OperationError;
 use crate::message::Message;
 use crate::standing::{AFTER_A_LOSS, has_all_rows_accepted};
 
-const WITHOUT_KEYS: &str = "Correct the refused rows, and send only those in a new job. If the query has a row_key, \
+const WITHOUT_KEYS: &str = "Correct the refused rows, and send only those in a new job. If the query withholds rows that have left, \
                             release them by their keys first. Then dismiss this job. `waybill job answers` lists what the partner has said of them.";
 
 /// The steps of a Completed job.

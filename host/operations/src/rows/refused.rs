@@ -40,6 +40,9 @@ fn not_released(done: &RefusedRows) -> Vec<String> {
         }
         ReleaseOutcome::NotCompleted => Some("A file with refused rows is not recorded as delivered."),
         ReleaseOutcome::BeforeLoss => Some(AFTER_A_LOSS),
+        ReleaseOutcome::SendsAll => Some(
+            "The query has send = \"all\", so the next file has every row that it returns, also the accepted ones.",
+        ),
         ReleaseOutcome::Released | ReleaseOutcome::NothingToRelease => None,
     };
     let of_rows = [

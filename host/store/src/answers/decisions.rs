@@ -93,6 +93,8 @@ pub enum ReleaseOutcome {
     NotCompleted,
     /// The database has lost commits since the file left.
     BeforeLoss,
+    /// The query withholds no rows.
+    SendsAll,
 }
 
 /// Lets the refused rows of a job leave again. Without a person and a reason, it only counts them.

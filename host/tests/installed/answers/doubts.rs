@@ -79,17 +79,22 @@ async fn an_old_refusal_does_not_follow_its_row_and_a_restore_forgets_releases()
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_late_answer_that_quotes_a_reused_name_needs_a_person() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS, REUSED], "all", "").await?;
-    read_answers(&acme, CSV, "delivery_column = 'file'\nresult_column = 'result'")?;
+    read_answers(&acme, CSV, BY_FILE)?;
     acme.edit(MANIFEST, "period_seconds = 600", "period_seconds = 5");
     let _host = acme.host().await?;
     acme.delivered("monday").await?;
     acme.server.collect("/feed.csv");
     acme.tells("monday", "did not answer").await?;
     acme.delivered("tuesday").await?;
-    let late = answer(&acme, "1.csv", "file,result\nfeed.csv,rejected\n");
+    let late = answer(&acme, "1.csv", format!("{HEADER}feed.csv,1,ok,\nfeed.csv,2,rejected,\n"));
     let (late, _) = tokio::try_join!(late, acme.until("waybill answer fetch acme; waybill answer list", "out/1.csv"))?;
     acme.run(&format!("waybill answer show {late}")).says(0, &["fits several jobs"]);
     acme.explain("tuesday").omits(&["refused"]);
+
+    // The next file has all rows, whatever is released.
+    acme.ok(&format!("waybill answer tie {late} --job monday --reason asked"));
+    acme.explain("monday").says(0, &["1 of 2 accepted"]).omits(&["--refused"]);
+    acme.run("waybill row release --job monday --refused --reason mended").says(4, &["also the accepted ones"]);
     Ok(())
 }
 

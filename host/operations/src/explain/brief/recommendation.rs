@@ -78,7 +78,8 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     }
     let is_dismissed = record.problem.as_ref().is_some_and(|problem| problem.dismissed_by.is_some());
     if is_dismissed && job.status != Status::Queued && !record.held && !record.key_in_doubt() {
-        return None;
+        let advice = "Let the later jobs pass. This one can then no longer be replaced.";
+        return steps.advise(advice, |action| matches!(action, Action::ReleaseTurn(_)));
     }
     if record.held || record.key_in_doubt() {
         let advice = format!("Look for the file at the partner, or ask them whether they have it. {NOT_TWICE}");
