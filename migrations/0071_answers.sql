@@ -577,7 +577,9 @@ DECLARE
     is_shared boolean := part.tied_by IN ('name', 'stem')
                          AND EXISTS (SELECT FROM public.destinations WHERE id = job.destination_id AND contract @> '{"names_reused": true}');
     copies uuid[] := ARRAY(SELECT id FROM public.answers
-                           WHERE destination_id = answer.destination_id AND sha256 = answer.sha256 AND id <> answer.id AND outcome = 'read');
+                           WHERE destination_id = answer.destination_id AND sha256 = answer.sha256 AND id <> answer.id AND outcome = 'read'
+                             -- The word may stand in the answer's name.
+                             AND EXISTS (SELECT FROM public.answer_parts WHERE answer_id = answers.id AND quote IS NOT DISTINCT FROM part.quote));
     named record;
 BEGIN
     -- A partner who writes an old answer again has not refused the next job, and has not shown that its file arrived.

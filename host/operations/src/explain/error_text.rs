@@ -42,9 +42,11 @@ pub(super) fn without_values(recorded: &str) -> Option<String> {
     }
 }
 
-/// The parameter that a query needed and did not get, if that is the recorded error.
+/// The parameter that a query or a name needed and did not get, if that is the recorded error.
 pub(super) fn parameter_missing_in(recorded: &str) -> Option<String> {
-    missing_parameter(&plugins_message(recorded)?).map(str::to_owned)
+    let text = plugins_message(recorded)?;
+    let of_name = || text.split_once("} needs the parameter ")?.1.split_once(", which the job's scope does not have");
+    missing_parameter(&text).or_else(|| Some(of_name()?.0)).map(str::to_owned)
 }
 
 fn missing_parameter(text: &str) -> Option<&str> {

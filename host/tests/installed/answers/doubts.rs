@@ -98,6 +98,19 @@ async fn a_late_answer_that_quotes_a_reused_name_needs_a_person() -> anyhow::Res
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_same_words_under_the_names_of_two_jobs_are_two_answers() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "all", "").await?;
+    read_answers(&acme, "builtin = 'csv'\nname = 'out/{key}.result'", "result_column = 'result'")?;
+    let _host = acme.host().await?;
+    for key in ["a", "b"] {
+        acme.delivered(key).await?;
+        answer(&acme, &format!("{key}.result"), "result\nrejected\n").await?;
+        acme.run(&format!("waybill job explain {key}")).says(0, &[&format!("refused {key}.csv")]);
+    }
+    Ok(())
+}
+
 /// A bank's report on the file `key`, with its status and what it says of the one block.
 fn report(key: &str, status: &str, block: &str) -> String {
     let status = if status.is_empty() { String::new() } else { format!("<GrpSts>{status}</GrpSts>") };
