@@ -126,6 +126,172 @@ ALTER TABLE allowed_transitions ADD CONSTRAINT uq_allowed_transitions UNIQUE NUL
 GRANT SELECT ON allowed_transitions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+-- When each destination's answers were fetched, and which host does so now.
+CREATE TABLE answer_folders (
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- Since when its answers are fetched.
+    began_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- When the last round began.
+    tried_at timestamp with time zone,
+    -- When the folder was last listed.
+    listed_at timestamp with time zone,
+    -- When a person last asked for a round.
+    requested_at timestamp with time zone,
+    -- Why the last round could not fetch everything.
+    problem text,
+    -- Since when no round could.
+    problem_since timestamp with time zone,
+    -- New for each round. It only saves work: two rounds at once record nothing twice.
+    token uuid,
+    -- When another host may begin a round.
+    expires_at timestamp with time zone,
+    CONSTRAINT ck_answer_folders_problem CHECK (((problem IS NULL) = (problem_since IS NULL)))
+);
+ALTER TABLE answer_folders ADD CONSTRAINT answer_folders_pkey PRIMARY KEY (destination_id);
+ALTER TABLE answer_folders ADD CONSTRAINT answer_folders_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+GRANT SELECT ON answer_folders TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+GRANT UPDATE (listed_at, problem, problem_since, token, expires_at) ON answer_folders TO waybill_worker;
+
+-- The findings of an answer that name the same delivery.
+CREATE TABLE answer_parts (
+    -- The part's identity.
+    id bigint NOT NULL,
+    -- The answer.
+    answer_id uuid NOT NULL,
+    -- Its place in the answer, from 1.
+    number integer NOT NULL,
+    -- What its findings have in common: a word, or the jobs that have their rows.
+    grouped_by text NOT NULL,
+    -- The word by which the partner names the delivery. It is null if only rows do.
+    quote text,
+    -- The job that it is tied to.
+    job_id uuid,
+    -- key, name, stem, serial, reference, rows or person.
+    tied_by text,
+    -- fits_none, fits_several, names_nothing, or a doubt that doubt_about has found.
+    why_untied text,
+    -- The jobs that it fits.
+    fitting_jobs uuid[] DEFAULT '{}'::uuid[] NOT NULL,
+    -- The person who tied it.
+    decided_by text,
+    -- That person's reason.
+    decided_because text,
+    -- The worst result that it gives the whole file: received, accepted, partly_accepted or refused.
+    file_result text,
+    -- The partner's word for that result.
+    file_code text,
+    -- The partner's reason. It may be content, and is removed with the answer's content.
+    file_reason text,
+    -- How many of its findings are about rows or groups.
+    named_rows integer DEFAULT 0 NOT NULL,
+    -- How many of those are refusals.
+    refusals integer DEFAULT 0 NOT NULL,
+    CONSTRAINT ck_answer_parts_tied CHECK ((((job_id IS NULL) = (tied_by IS NULL)) AND ((job_id IS NULL) = (why_untied IS NOT NULL)))),
+    CONSTRAINT ck_answer_parts_why CHECK ((why_untied = ANY (ARRAY['fits_none'::text, 'fits_several'::text, 'names_nothing'::text, 'repeated'::text, 'other_rows'::text, 'after_loss'::text])))
+);
+ALTER TABLE answer_parts ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE answer_parts ADD CONSTRAINT answer_parts_pkey PRIMARY KEY (id);
+ALTER TABLE answer_parts ADD CONSTRAINT uq_answer_parts UNIQUE (answer_id, grouped_by);
+ALTER TABLE answer_parts ADD CONSTRAINT uq_answer_parts_number UNIQUE (answer_id, number);
+CREATE INDEX ix_answer_parts_job ON answer_parts USING btree (job_id) WHERE (job_id IS NOT NULL);
+ALTER TABLE answer_parts ADD CONSTRAINT answer_parts_answer_id_fkey FOREIGN KEY (answer_id) REFERENCES answers(id);
+ALTER TABLE answer_parts ADD CONSTRAINT answer_parts_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
+GRANT SELECT ON answer_parts TO waybill_api;
+
+-- A finding about one row, or about a group of rows.
+CREATE TABLE answer_rows (
+    -- The part. No foreign key checks it, because an answer can have a million rows.
+    part_id bigint NOT NULL,
+    -- The finding's place in the answer.
+    number integer NOT NULL,
+    -- It is about several rows that the answer names only together.
+    is_group boolean NOT NULL,
+    -- The digest of the words. With a row_key, it is the key of row_entries.
+    row_digest uuid NOT NULL,
+    -- received, accepted or refused.
+    result text NOT NULL,
+    -- The partner's word for that result.
+    code text NOT NULL,
+    -- What names the row, unless it was accepted. It is content, and is removed with the answer's content.
+    words text[],
+    -- The partner's reason, which is content too.
+    reason text,
+    CONSTRAINT ck_answer_rows_result CHECK ((result = ANY (ARRAY['received'::text, 'accepted'::text, 'refused'::text])))
+);
+ALTER TABLE answer_rows ADD CONSTRAINT answer_rows_pkey PRIMARY KEY (part_id, number);
+CREATE INDEX ix_answer_rows_digest ON answer_rows USING btree (row_digest);
+CREATE INDEX ix_answer_rows_not_accepted ON answer_rows USING btree (part_id, number) WHERE (result <> 'accepted'::text);
+GRANT SELECT ON answer_rows TO waybill_api;
+
+-- A file from the partner. A file whose size or time has changed is another answer.
+CREATE TABLE answers (
+    -- The answer's identity.
+    id uuid NOT NULL,
+    -- The tenant.
+    tenant_id uuid NOT NULL,
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- Its name, relative to the destination's directory.
+    name text NOT NULL,
+    -- Its size in the listing, or -1 if the server tells none.
+    listed_bytes bigint NOT NULL,
+    -- Its time in the listing, by the partner's clock, or -1 if the server tells none.
+    listed_modified bigint NOT NULL,
+    -- When the host saw it. It cannot be about a job that passed the publish fence later.
+    listed_at timestamp with time zone NOT NULL,
+    -- Its content, as it was fetched. It is null if the file could not be fetched.
+    upload_id uuid,
+    -- The length of that content.
+    bytes bigint,
+    -- The digest of that content.
+    sha256 bytea,
+    -- New each time that it is read. Only the latest reading can add findings.
+    reading uuid,
+    -- The destination's rules for answers under which it was last read.
+    rules jsonb,
+    -- When that reading ended. Its findings count only from then on.
+    read_at timestamp with time zone,
+    -- read, unreadable, or other_kind for a message that is no answer.
+    outcome text,
+    -- Why it is unreadable.
+    problem text,
+    -- The name of the built-in reader, or of the component's file.
+    reader text,
+    -- The SHA-256 of the reader.
+    reader_digest bytea,
+    -- The key whose signature was verified.
+    signed_by text,
+    -- It was decrypted before it was read.
+    was_encrypted boolean DEFAULT false NOT NULL,
+    -- It is unreadable, or has a part that is tied to no job, and nobody has dismissed it.
+    needs_person boolean DEFAULT false NOT NULL,
+    -- The person who decided that it needs nothing more.
+    dismissed_by text,
+    -- That person's reason.
+    dismissed_because text,
+    -- When.
+    dismissed_at timestamp with time zone,
+    CONSTRAINT ck_answers_dismissed CHECK ((num_nonnulls(dismissed_by, dismissed_because, dismissed_at) = ANY (ARRAY[0, 3]))),
+    CONSTRAINT ck_answers_outcome CHECK ((outcome = ANY (ARRAY['read'::text, 'other_kind'::text, 'unreadable'::text]))),
+    CONSTRAINT ck_answers_read CHECK (((read_at IS NULL) = (outcome IS NULL)))
+);
+ALTER TABLE answers ADD CONSTRAINT answers_pkey PRIMARY KEY (id);
+ALTER TABLE answers ADD CONSTRAINT uq_answers_listed UNIQUE (destination_id, name, listed_bytes, listed_modified);
+CREATE INDEX ix_answers_content ON answers USING btree (destination_id, sha256);
+CREATE INDEX ix_answers_destination ON answers USING btree (destination_id, listed_at DESC, id DESC);
+CREATE INDEX ix_answers_newest ON answers USING btree (tenant_id, listed_at DESC, id DESC);
+CREATE INDEX ix_answers_open ON answers USING btree (destination_id, listed_at) WHERE (needs_person OR (read_at IS NULL));
+CREATE UNIQUE INDEX uq_answers_upload ON answers USING btree (upload_id);
+ALTER TABLE answers ADD CONSTRAINT answers_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+ALTER TABLE answers ADD CONSTRAINT answers_upload_id_fkey FOREIGN KEY (upload_id) REFERENCES uploads(id);
+GRANT INSERT (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, upload_id, bytes, sha256)
+    ON answers TO waybill_worker;
+GRANT SELECT ON answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+GRANT UPDATE (upload_id, bytes, sha256) ON answers TO waybill_worker;
+
 -- Bearer tokens. Only their digests are stored.
 CREATE TABLE api_tokens (
     -- The token's id, which may be shown.
@@ -463,6 +629,7 @@ CREATE TRIGGER follow_counting AFTER INSERT OR UPDATE OF rules ON destinations F
 CREATE TRIGGER follow_row_rules AFTER UPDATE OF rules ON destinations FOR EACH ROW WHEN (((new.rules -> 'rows'::text) IS DISTINCT FROM (old.rules -> 'rows'::text))) EXECUTE FUNCTION follow_row_rules();
 CREATE TRIGGER follow_rules AFTER INSERT OR UPDATE OF rules ON destinations FOR EACH ROW EXECUTE FUNCTION follow_rules();
 CREATE TRIGGER forget_refused_login AFTER UPDATE OF attention_since, one_session_until ON destinations FOR EACH ROW WHEN ((new.attention_since IS NULL)) EXECUTE FUNCTION forget_refused_login();
+CREATE TRIGGER quote_earlier_jobs AFTER UPDATE OF rules, contract ON destinations FOR EACH ROW EXECUTE FUNCTION quote_earlier_jobs();
 GRANT INSERT (id, tenant_id, name, partner, revision, manifest, contract, rules, digests, endpoint, updated_at,
     tenant_name) ON destinations TO waybill_worker;
 GRANT SELECT ON destinations TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
@@ -686,6 +853,8 @@ CREATE TRIGGER discard_kept_file AFTER UPDATE OF version ON export_jobs FOR EACH
 CREATE TRIGGER end_name_wait AFTER UPDATE OF status, version ON export_jobs FOR EACH ROW WHEN ((((new.status <> old.status) AND (new.status <> ALL (ARRAY['Queued'::text, 'Running'::text, 'Delivering'::text]))) OR (new.version <> old.version))) EXECUTE FUNCTION end_name_wait();
 CREATE TRIGGER guard_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN (((new.standing_order_id IS NULL) AND (new.occurrence IS NULL) AND (new.member_of IS NULL) AND (new.resends IS NULL))) EXECUTE FUNCTION guard_export_jobs_insert();
 CREATE TRIGGER guard_kept_file BEFORE UPDATE OF status ON export_jobs FOR EACH ROW WHEN (((old.status = 'Running'::text) AND (new.status = 'Delivering'::text))) EXECUTE FUNCTION guard_kept_file();
+CREATE TRIGGER guard_partly_accepted_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_partly_accepted();
+CREATE TRIGGER guard_partly_accepted_update BEFORE UPDATE OF status, publish_intended_at ON export_jobs FOR EACH ROW WHEN ((((new.status = 'Failed'::text) AND (old.status = ANY (ARRAY['Completed'::text, 'OutcomeUnknown'::text]))) OR ((new.replaces_job_id IS NOT NULL) AND (old.publish_intended_at IS NULL) AND (new.publish_intended_at IS NOT NULL)))) EXECUTE FUNCTION guard_partly_accepted();
 CREATE TRIGGER guard_purged_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_purged();
 CREATE TRIGGER guard_purged_update BEFORE UPDATE ON export_jobs FOR EACH ROW WHEN ((old.purged_at IS NOT NULL)) EXECUTE FUNCTION guard_purged();
 CREATE TRIGGER guard_replacement BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_replacement();
@@ -694,6 +863,7 @@ CREATE TRIGGER guard_update BEFORE UPDATE ON export_jobs FOR EACH ROW WHEN (((ne
 CREATE TRIGGER hold_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.standing_order_id IS NOT NULL)) EXECUTE FUNCTION hold_standing_order();
 CREATE TRIGGER hold_update BEFORE UPDATE OF status, version, stop_request_id, publish_intended_at ON export_jobs FOR EACH ROW WHEN (((new.status <> 'Completed'::text) AND (new.purged_at IS NULL))) EXECUTE FUNCTION hold_job();
 CREATE TRIGGER keep_order AFTER UPDATE OF status, destination_id ON export_jobs FOR EACH ROW WHEN ((((new.status <> old.status) AND (new.status <> ALL (ARRAY['Queued'::text, 'Delivering'::text]))) OR (new.destination_id <> old.destination_id))) EXECUTE FUNCTION keep_order();
+CREATE TRIGGER quote_job AFTER UPDATE OF status ON export_jobs FOR EACH ROW WHEN (((old.status = 'Running'::text) AND (new.status = 'Delivering'::text))) EXECUTE FUNCTION quote_job();
 CREATE TRIGGER reopen_rows AFTER UPDATE OF status ON export_jobs FOR EACH ROW WHEN (((new.status <> old.status) AND ((old.status = ANY (ARRAY['Completed'::text, 'Failed'::text, 'OutcomeUnknown'::text])) OR (new.failure_reason = 'OriginalDelivered'::text)))) EXECUTE FUNCTION reopen_rows();
 ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_member_of_fkey FOREIGN KEY (member_of) REFERENCES export_jobs(id);
 ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_resends_fkey FOREIGN KEY (resends) REFERENCES export_jobs(id);
@@ -717,6 +887,21 @@ GRANT UPDATE (status, attempt_id, claimed_by, lease_expires_at, woken_at, failur
 GRANT UPDATE (status, failure_reason) ON export_jobs TO waybill_corrector, waybill_reconciler;
 GRANT UPDATE (status, version, destination_id, scope, not_before, priority, stop_request_id, cancellation_request_id,
     woken_at) ON export_jobs TO waybill_api;
+
+-- The word that a builder has reported for a file. Every job that sends those bytes has it.
+CREATE TABLE file_references (
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- The digest of the file as it leaves.
+    sha256 bytea NOT NULL,
+    -- The word, such as a message id.
+    reference text NOT NULL
+);
+ALTER TABLE file_references ADD CONSTRAINT file_references_pkey PRIMARY KEY (destination_id, sha256);
+ALTER TABLE file_references ADD CONSTRAINT file_references_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+GRANT INSERT (destination_id, sha256, reference) ON file_references TO waybill_worker;
+GRANT SELECT ON file_references TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
 
 -- Every job that was authorized under a final name; final_names has only the present holder. Append-only.
 CREATE TABLE final_name_uses (
@@ -876,6 +1061,47 @@ CREATE TABLE incidents (
 );
 ALTER TABLE incidents ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE incidents ADD CONSTRAINT incidents_pkey PRIMARY KEY (id);
+
+-- A job's standing with the partner: the sum of all parts that are tied to it. judge_answers writes it.
+CREATE TABLE job_answers (
+    -- The job.
+    job_id uuid NOT NULL,
+    -- received, accepted, partly_accepted or refused.
+    result text NOT NULL,
+    -- The rows of the job's file, if a builder has counted them.
+    total_rows bigint,
+    -- How many were accepted. It is null if the answers do not show that.
+    accepted_rows bigint,
+    -- How many rows were named and refused.
+    refused_rows bigint NOT NULL,
+    -- How many rows were named as received, and are not decided yet.
+    pending_rows bigint NOT NULL,
+    -- How many groups were refused, whose rows the answers do not name.
+    refused_groups bigint NOT NULL,
+    -- The rows that no answer names count as accepted.
+    accepts_the_rest boolean NOT NULL,
+    -- The partner has refused the whole file, and has also accepted some or all of it.
+    is_disputed boolean NOT NULL,
+    -- How many of the refused rows the partner has accepted since.
+    disputed_rows bigint NOT NULL,
+    -- An answer has accepted the whole file, whatever others say.
+    was_accepted boolean NOT NULL,
+    -- The latest answer that changed this row.
+    answer_id uuid NOT NULL,
+    -- When that answer was seen.
+    answered_at timestamp with time zone NOT NULL,
+    -- When the result last changed, or more was refused or disputed.
+    raised_at timestamp with time zone NOT NULL,
+    -- No look has been requested since the result changed.
+    needs_look boolean NOT NULL,
+    CONSTRAINT ck_job_answers_result CHECK ((result = ANY (ARRAY['received'::text, 'accepted'::text, 'partly_accepted'::text, 'refused'::text])))
+);
+ALTER TABLE job_answers ADD CONSTRAINT job_answers_pkey PRIMARY KEY (job_id);
+CREATE INDEX ix_job_answers_look ON job_answers USING btree (job_id) WHERE needs_look;
+ALTER TABLE job_answers ADD CONSTRAINT job_answers_answer_id_fkey FOREIGN KEY (answer_id) REFERENCES answers(id);
+ALTER TABLE job_answers ADD CONSTRAINT job_answers_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
+GRANT SELECT ON job_answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
 
 -- The file that a job has built or sends again. The row outlives the content.
 CREATE TABLE kept_files (
@@ -1203,6 +1429,28 @@ CREATE INDEX ix_problems_key ON problems USING btree (tenant_id, delivery_key, o
 CREATE INDEX ix_problems_missing ON problems USING btree (tenant_id, due_at) WHERE (delivery_key IS NULL);
 CREATE UNIQUE INDEX uq_problems_open ON problems USING btree (tenant_id, delivery_key) WHERE (closed_at IS NULL);
 GRANT SELECT ON problems TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- The words by which a partner can name a job that has passed cutoff 2. Only destinations with answers or
+-- acknowledgments have them.
+CREATE TABLE quotes (
+    -- The job.
+    job_id uuid NOT NULL,
+    -- key, name, stem, serial or reference.
+    kind text NOT NULL,
+    -- The word. A serial number has no leading zeros.
+    quote text NOT NULL,
+    -- The job's destination.
+    destination_id uuid NOT NULL,
+    -- When the job passed cutoff 2.
+    authorized_at timestamp with time zone NOT NULL,
+    CONSTRAINT ck_quotes_kind CHECK ((kind = ANY (ARRAY['key'::text, 'name'::text, 'stem'::text, 'serial'::text, 'reference'::text])))
+);
+ALTER TABLE quotes ADD CONSTRAINT quotes_pkey PRIMARY KEY (job_id, kind, quote);
+CREATE INDEX ix_quotes_recent ON quotes USING btree (destination_id, authorized_at) WHERE (kind = 'key'::text);
+CREATE INDEX ix_quotes_word ON quotes USING btree (destination_id, quote, authorized_at);
+ALTER TABLE quotes ADD CONSTRAINT quotes_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
+GRANT SELECT ON quotes TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
 -- The positions of schedules that are no longer in force, for the schedule that continues them.
@@ -1654,6 +1902,7 @@ CREATE TABLE uploads (
 ALTER TABLE uploads ADD CONSTRAINT uploads_pkey PRIMARY KEY (id);
 CREATE INDEX ix_uploads_name ON uploads USING btree (folded_name, named_at) WHERE (folded_name IS NOT NULL);
 CREATE INDEX ix_uploads_review ON uploads USING btree (review_at) WHERE (review_at IS NOT NULL);
+CREATE TRIGGER erase_answer_words AFTER UPDATE OF removed_at ON uploads FOR EACH ROW WHEN (((old.removed_at IS NULL) AND (new.removed_at IS NOT NULL))) EXECUTE FUNCTION erase_answer_words();
 GRANT INSERT (id, in_bucket, review_at) ON uploads TO waybill_api, waybill_worker;
 GRANT SELECT ON uploads TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
@@ -1731,6 +1980,48 @@ GRANT DELETE ON worker_requests TO waybill_api, waybill_worker;
 GRANT INSERT (id, request, subject) ON worker_requests TO waybill_api;
 GRANT SELECT ON worker_requests TO waybill_api, waybill_worker;
 GRANT UPDATE (taken, answer) ON worker_requests TO waybill_worker;
+
+-- Answers that need a person, folders whose answers cannot be fetched, and for a week the delivered files on which the
+-- partner has not decided within the period.
+CREATE VIEW answer_troubles AS
+ SELECT 'answer_needs_person'::text AS kind,
+    answers.destination_id,
+    NULL::uuid AS job_id,
+    answers.name AS subject,
+    answers.id AS answer_id
+   FROM answers
+  WHERE answers.needs_person
+UNION ALL
+ SELECT 'answers_not_fetched'::text AS kind,
+    answer_folders.destination_id,
+    NULL::uuid AS job_id,
+    answer_folders.problem AS subject,
+    NULL::uuid AS answer_id
+   FROM (answer_folders
+     JOIN destinations ON ((destinations.id = answer_folders.destination_id)))
+  WHERE ((answer_folders.problem IS NOT NULL) AND (destinations.rules ? 'answers'::text))
+UNION ALL
+ SELECT 'answer_overdue'::text AS kind,
+    destinations.id AS destination_id,
+    sent.job_id,
+    ( SELECT export_jobs.delivery_key
+           FROM export_jobs
+          WHERE (export_jobs.id = sent.job_id)) AS subject,
+    NULL::uuid AS answer_id
+   FROM (destinations
+     JOIN answer_folders folder ON ((folder.destination_id = destinations.id))),
+    LATERAL ( SELECT (statement_timestamp() - make_interval(secs => ((destinations.rules #>> '{answers,period_seconds}'::text[]))::double precision)) AS "?column?") period(began),
+    LATERAL ( SELECT quotes.job_id
+           FROM quotes
+          WHERE ((quotes.destination_id = destinations.id) AND (quotes.kind = 'key'::text) AND ((quotes.authorized_at >= GREATEST((period.began - '7 days'::interval), folder.began_at)) AND (quotes.authorized_at <= period.began)) AND (NOT (EXISTS ( SELECT
+                   FROM job_answers
+                  WHERE ((job_answers.job_id = quotes.job_id) AND (job_answers.result <> 'received'::text))))) AND (( SELECT export_jobs.status
+                   FROM export_jobs
+                  WHERE (export_jobs.id = quotes.job_id)) = 'Completed'::text))
+         OFFSET 0) sent
+  WHERE (destinations.rules ? 'answers'::text);
+GRANT SELECT ON answer_troubles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
 
 -- Standing orders that must be given again after a restore, files that block a destination until they are adopted or
 -- removed, and records of rows that a person must confirm. Its columns are those of the view concerns.
@@ -1880,7 +2171,7 @@ CREATE VIEW open_problems AS
     problem.raised_at,
     COALESCE(now.state, 'missing'::text) AS state,
     COALESCE(now.is_late, false) AS is_late,
-    (COALESCE(now.state, 'missing'::text) = ANY (ARRAY['contradicted'::text, 'unknown'::text, 'failed'::text, 'rejected'::text, 'replacing'::text, 'overdue'::text, 'missing'::text])) AS needs_person,
+    (COALESCE(now.state, 'missing'::text) = ANY (ARRAY['contradicted'::text, 'rows_refused'::text, 'unknown'::text, 'failed'::text, 'rejected'::text, 'replacing'::text, 'overdue'::text, 'missing'::text])) AS needs_person,
     COALESCE(((problem.state = COALESCE(now.state, 'missing'::text)) AND (NOT (problem.job_id IS DISTINCT FROM job.id))), false) AS is_announced
    FROM ((problems problem
      CROSS JOIN LATERAL delivery_state(problem.tenant_id, problem.delivery_key) now(state, job, is_late))
@@ -1951,6 +2242,7 @@ UNION ALL
 GRANT SELECT ON waiting_for_people TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+-- Undoes a skip that has failed, without waiting until it expires.
 CREATE FUNCTION public.abandon_skip(named bigint) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
@@ -1960,14 +2252,79 @@ BEGIN
     UPDATE row_batches SET expires_at = '-infinity' WHERE id = named AND kind = 'skip' AND built_at IS NULL;
     PERFORM review_row_batch(named, true) WHERE FOUND;
 END $$;
-COMMENT ON FUNCTION abandon_skip(named bigint) IS 'Undoes a skip that has failed, without waiting until it expires.';
+REVOKE ALL ON FUNCTION abandon_skip(named bigint) FROM PUBLIC;
+GRANT ALL ON FUNCTION abandon_skip TO waybill_worker;
+
+-- Writes the quotes of a destination's latest thousand jobs, whose answers may still come.
+CREATE FUNCTION public.add_earlier_quotes(destination uuid) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    PERFORM public.add_quotes(job)
+    FROM (SELECT job FROM public.export_jobs AS job WHERE destination_id = destination ORDER BY created_at DESC LIMIT 1000) AS latest
+    WHERE (job).delivery_authorized_at IS NOT NULL;
+END $$;
+REVOKE ALL ON FUNCTION add_earlier_quotes(destination uuid) FROM PUBLIC;
+
+CREATE FUNCTION public.add_findings(of_answer uuid, token uuid, findings jsonb) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    answer answers;
+    kinds text[];
+    carried jsonb;
+    parts jsonb := '{}'::jsonb;
+    named record;
+BEGIN
+    SELECT * INTO answer FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    kinds := ARRAY(SELECT jsonb_array_elements_text(answer.rules -> 'tie_by'));
+    SELECT jsonb_object_agg(digest, jobs::text) INTO carried
+    FROM jobs_with_rows(ARRAY(SELECT (one ->> 'digest')::uuid FROM jsonb_array_elements(findings) AS one
+                              WHERE 'rows' = ANY (kinds) AND one ->> 'quote' IS NULL AND one ->> 'subject' = 'row'));
+    FOR named IN
+        SELECT quote, quoted_as, CASE WHEN quote IS NULL AND subject = 'row' AND 'rows' = ANY (kinds) AND answer.rules ->> 'query' IS NOT NULL
+                                      THEN coalesce(carried ->> digest, '{}') END AS jobs,
+               array_agg(number) AS numbers
+        FROM jsonb_to_recordset(findings) AS one (number integer, quote text, quoted_as text, subject text, digest text)
+        GROUP BY 1, 2, 3 ORDER BY min(number)
+    LOOP
+        parts := parts || jsonb_build_object(
+            part_for(answer, named.quote, CASE WHEN named.quoted_as IS NULL THEN kinds ELSE ARRAY[named.quoted_as] END, named.jobs::uuid[])
+                || ' ' || named.numbers[1], named.numbers);
+    END LOOP;
+    WITH finding AS MATERIALIZED (
+        SELECT one.*, split_part(part.key, ' ', 1)::bigint AS part_id
+        FROM jsonb_each(parts) AS part, jsonb_array_elements_text(part.value) AS member
+        CROSS JOIN LATERAL jsonb_to_record(findings -> (member::integer - (findings #>> '{0,number}')::integer))
+            AS one (number integer, subject text, digest uuid, words text[], result text, code text, reason text)),
+    added AS (
+        INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason)
+        SELECT part_id, number, subject = 'group', digest, result, code, words, reason FROM finding WHERE subject <> 'file'),
+    worst AS (
+        SELECT DISTINCT ON (part_id) part_id, result, code, reason FROM finding WHERE subject = 'file' ORDER BY part_id, severity(result) DESC, number),
+    summed AS (
+        SELECT part_id, count(*) FILTER (WHERE subject <> 'file') AS named_rows, count(*) FILTER (WHERE subject <> 'file' AND result = 'refused') AS refusals
+        FROM finding GROUP BY part_id)
+    UPDATE answer_parts AS part
+    SET named_rows = part.named_rows + summed.named_rows, refusals = part.refusals + summed.refusals,
+        file_result = CASE WHEN severity(worst.result) > severity(file_result) THEN worst.result ELSE file_result END,
+        file_code = CASE WHEN severity(worst.result) > severity(file_result) THEN worst.code ELSE file_code END,
+        file_reason = CASE WHEN severity(worst.result) > severity(file_result) THEN worst.reason ELSE file_reason END
+    FROM summed LEFT JOIN worst USING (part_id) WHERE part.id = summed.part_id;
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION add_findings(of_answer uuid, token uuid, findings jsonb) IS 'Sorts findings with consecutive numbers into the parts of an answer. False if another reading has begun.';
 
 
 SET default_tablespace = '';
 
 SET default_table_access_method = heap;
-REVOKE ALL ON FUNCTION abandon_skip(named bigint) FROM PUBLIC;
-GRANT ALL ON FUNCTION abandon_skip TO waybill_worker;
+REVOKE ALL ON FUNCTION add_findings(of_answer uuid, token uuid, findings jsonb) FROM PUBLIC;
+GRANT ALL ON FUNCTION add_findings TO waybill_worker;
 
 -- Creates the job that sends one file of a set.
 CREATE FUNCTION public.add_member(own public.export_jobs, of_set uuid, place integer, resent uuid) RETURNS uuid
@@ -1991,6 +2348,31 @@ BEGIN
     RETURN member;
 END $$;
 REVOKE ALL ON FUNCTION add_member(own export_jobs, of_set uuid, place integer, resent uuid) FROM PUBLIC;
+
+-- Writes the quotes of a job that has passed cutoff 2.
+CREATE FUNCTION public.add_quotes(job public.export_jobs) RETURNS void
+    LANGUAGE plpgsql
+    AS $_$
+DECLARE
+    file_name text := regexp_replace(job.expected_file_name, '^.*/', '');
+BEGIN
+    INSERT INTO public.quotes (job_id, kind, quote, destination_id, authorized_at)
+    SELECT job.id, kind, quote, job.destination_id, job.delivery_authorized_at
+    FROM (VALUES
+        ('key', (SELECT coalesce(partner_key, delivery_key) FROM public.deliveries WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key)),
+        ('name', job.expected_file_name),
+        ('name', file_name),
+        ('stem', regexp_replace(file_name, '\.[^.]*$', '')),
+        -- An encrypted or compressed file has several extensions.
+        ('stem', regexp_replace(file_name, '(\.[A-Za-z][A-Za-z0-9]{0,4})+$', '')),
+        ('serial', coalesce((SELECT serial FROM public.kept_files WHERE job_id = job.id),
+                            (SELECT serial FROM public.turns WHERE original_job_id = coalesce(job.member_of, job.replaces_job_id, job.id)))::text),
+        ('reference', (SELECT reference FROM public.file_references WHERE destination_id = job.destination_id AND sha256 = job.expected_file_sha256))
+    ) AS word (kind, quote)
+    WHERE quote <> ''
+    ON CONFLICT DO NOTHING;
+END $_$;
+REVOKE ALL ON FUNCTION add_quotes(job export_jobs) FROM PUBLIC;
 
 -- Puts an event into the outbox for one channel, and returns the id of the entry.
 CREATE FUNCTION public.add_to_channel(event bigint, of_channel text) RETURNS uuid
@@ -2300,6 +2682,21 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION announce_wait_for_approval(named uuid) FROM PUBLIC;
 
+-- True if this is the content of an answer that is within its time, or that a person has still to act on.
+CREATE FUNCTION public.answer_is_needed(upload uuid) RETURNS boolean
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM answers AS answer JOIN destinations ON destinations.id = destination_id
+        WHERE upload_id = upload
+          AND (needs_person OR read_at IS NULL
+               OR listed_at + make_interval(secs => (coalesce(destinations.rules -> 'answers', answer.rules) ->> 'keep_seconds')::float8) > clock_timestamp()
+               OR EXISTS (SELECT FROM answer_parts WHERE answer_id = answer.id AND has_open_refusals(job_id))));
+END $$;
+REVOKE ALL ON FUNCTION answer_is_needed(upload uuid) FROM PUBLIC;
+
 -- Brings is_current in line with held, for at most 16,384 rows of a batch.
 CREATE FUNCTION public.apply_row_batch(batch public.row_batches) RETURNS void
     LANGUAGE plpgsql
@@ -2441,6 +2838,23 @@ BEGIN
     RETURN (SELECT standing_order FROM public.standing_order_outlook(job) WHERE verdict IN ('due', 'held', 'waits_for_newer'));
 END $$;
 
+-- Begins to read an answer, and ends any other reading of it. What has been read to its end is never read again.
+CREATE FUNCTION public.begin_reading(of_answer uuid, token uuid, with_rules jsonb) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    UPDATE answers SET reading = token, rules = with_rules, reader = with_rules ->> 'reader', read_at = NULL, outcome = NULL
+    WHERE id = of_answer AND coalesce(outcome, 'unreadable') = 'unreadable';
+    IF FOUND THEN
+        PERFORM forget_findings(of_answer);
+        RETURN true;
+    END IF;
+    RETURN false;
+END $$;
+REVOKE ALL ON FUNCTION begin_reading(of_answer uuid, token uuid, with_rules jsonb) FROM PUBLIC;
+GRANT ALL ON FUNCTION begin_reading TO waybill_worker;
+
 -- Takes back the rows that did not arrive, and begins a batch for each query in asked: for an attempt, or for a
 -- person's skip. After Again, the caller repeats the call.
 CREATE FUNCTION public.begin_rows(destination uuid, own_rules jsonb, asked jsonb, named uuid, attempt uuid, person text, why text, within interval) RETURNS jsonb
@@ -2496,6 +2910,29 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION begin_rows(destination uuid, own_rules jsonb, asked jsonb, named uuid, attempt uuid, person text, why text, within interval) FROM PUBLIC;
 GRANT ALL ON FUNCTION begin_rows TO waybill_worker;
+
+-- Those of the jobs that had published before the answer was seen. A replacement goes before its failed original, and a
+-- job within the period before an older one, unless the latest of those still awaits its answer.
+CREATE FUNCTION public.best_fits(answer public.answers, jobs uuid[]) RETURNS uuid[]
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    period_began timestamptz := answer.listed_at - make_interval(secs => (answer.rules ->> 'period_seconds')::float8);
+BEGIN
+    RETURN ARRAY(
+        WITH sent AS (SELECT * FROM public.export_jobs WHERE id = ANY (jobs) AND publish_intended_at < answer.listed_at),
+        ranked AS (
+            SELECT id, publish_intended_at, rank() OVER (ORDER BY
+                       status = 'Failed' AND EXISTS (SELECT FROM sent AS later
+                                                     WHERE later.delivery_key = sent.delivery_key AND later.created_at > sent.created_at),
+                       -- The answer to the last job before the period may only be late.
+                       publish_intended_at < period_began AND EXISTS (SELECT FROM sent WHERE publish_intended_at >= period_began)
+                           AND (publish_intended_at < (SELECT max(publish_intended_at) FROM sent WHERE publish_intended_at < period_began)
+                                OR EXISTS (SELECT FROM public.job_answers WHERE job_id = sent.id AND result <> 'received'))) AS place
+            FROM sent)
+        SELECT id FROM ranked WHERE place = 1 ORDER BY publish_intended_at DESC LIMIT 10);
+END $$;
+REVOKE ALL ON FUNCTION best_fits(answer answers, jobs uuid[]) FROM PUBLIC;
 
 -- Gives the replacement of a scheduled job its queries. A standing order repeats those of the job before it.
 CREATE FUNCTION public.bind_replacement_to_queries() RETURNS trigger
@@ -2680,6 +3117,35 @@ BEGIN
             FROM public.jobs_of_set(public.set_of(own)) JOIN public.kept_files ON job_id = (job).id JOIN public.uploads ON uploads.id = upload_id);
 END $$;
 
+-- Begins a round at a destination whose rules in force are the caller's. While no answer is expected, a round is due
+-- once an hour.
+CREATE FUNCTION public.claim_answer_folder(served uuid[], digests text[], new_token uuid, lease interval, OUT destination uuid, OUT was_requested boolean) RETURNS record
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    -- During a hold, the database may lack the job that an answer is about.
+    IF installation_is_held() THEN
+        RETURN;
+    END IF;
+    INSERT INTO answer_folders (destination_id)
+    SELECT id FROM destinations WHERE id = ANY (served) AND NOT EXISTS (SELECT FROM answer_folders WHERE destination_id = id) ON CONFLICT DO NOTHING;
+    SELECT folder.destination_id, coalesce(requested_at > tried_at, requested_at IS NOT NULL) INTO destination, was_requested
+    FROM unnest(served, digests) AS own (id, digest)
+    JOIN destinations ON destinations.id = own.id AND rules #>> '{answers,digest}' = own.digest AND enabled AND attention_since IS NULL
+    JOIN answer_folders AS folder ON folder.destination_id = own.id
+    WHERE coalesce(expires_at < clock_timestamp(), true)
+      AND (tried_at IS NULL OR requested_at > tried_at OR destinations.updated_at > tried_at
+           OR tried_at < clock_timestamp() - make_interval(secs => greatest((rules #>> '{answers,every_seconds}')::float8, CASE WHEN EXISTS (
+                  SELECT FROM quotes WHERE destination_id = own.id AND kind = 'key'
+                    AND authorized_at > statement_timestamp() - make_interval(secs => (rules #>> '{answers,period_seconds}')::float8))
+              THEN 0 ELSE 3600 END)))
+    ORDER BY tried_at NULLS FIRST LIMIT 1 FOR UPDATE OF folder SKIP LOCKED;
+    UPDATE answer_folders SET token = new_token, expires_at = clock_timestamp() + lease, tried_at = clock_timestamp() WHERE destination_id = destination;
+END $$;
+REVOKE ALL ON FUNCTION claim_answer_folder(served uuid[], digests text[], new_token uuid, lease interval, OUT destination uuid, OUT was_requested boolean) FROM PUBLIC;
+GRANT ALL ON FUNCTION claim_answer_folder TO waybill_worker;
+
 -- The one change of state outside allowed_transitions, possible only for a job that a restore affected.
 CREATE FUNCTION public.close_held_job(tenant uuid, job uuid) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER
@@ -2796,6 +3262,45 @@ GRANT ALL ON FUNCTION confirm_rows TO waybill_api;
 CREATE FUNCTION public.corrected_queries(of_chain uuid) RETURNS text
     LANGUAGE sql STABLE
     RETURN (SELECT in_force.query_digest FROM ((public.schedules schedule JOIN public.destinations destination ON ((destination.id = schedule.destination_id))) JOIN public.destination_versions in_force ON (((in_force.destination_id = destination.id) AND (in_force.in_force_since IS NOT NULL)))) WHERE ((schedule.chain = corrected_queries.of_chain) AND (in_force.revision = destination.revision)));
+
+-- Counts the rows that these parts name. A stranger is a key that the job's file did not have, which only a record of
+-- rows can show.
+CREATE FUNCTION public.count_named_rows(job public.export_jobs, parts bigint[], of_query text, OUT accepted bigint, OUT refused bigint, OUT strangers bigint, OUT refused_strangers bigint, OUT own bigint) RETURNS record
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    batches bigint[] := ARRAY(
+        SELECT batch.id FROM public.rows_carried_by(job) JOIN public.row_batches AS batch ON batch.id = batch_id
+        JOIN public.row_records AS known ON known.id = batch.record_id
+        WHERE known.query = of_query AND known.retired_at IS NULL AND EXISTS (SELECT FROM public.row_entries WHERE batch_id = batch.id));
+BEGIN
+    SELECT count(*) FILTER (WHERE is_own AND worst = public.severity('accepted')), count(*) FILTER (WHERE is_own AND worst = public.severity('refused')),
+           count(*) FILTER (WHERE NOT is_own), count(*) FILTER (WHERE NOT is_own AND worst = public.severity('refused')), count(*) FILTER (WHERE is_own)
+    INTO accepted, refused, strangers, refused_strangers, own
+    FROM (SELECT max(severity) AS worst, batches = '{}' OR bool_or(severity IS NULL) AS is_own
+          FROM (SELECT row_digest, public.severity(result) FROM public.answer_rows WHERE part_id = ANY (parts) AND NOT is_group
+                UNION ALL
+                SELECT entry.key, NULL FROM public.rows_carried_by(job) AS one
+                JOIN public.row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
+                WHERE one.batch_id = ANY (batches) AND EXISTS (SELECT FROM public.answer_rows WHERE part_id = ANY (parts))) AS every_row
+          GROUP BY row_digest) AS named
+    WHERE worst IS NOT NULL;
+END $$;
+REVOKE ALL ON FUNCTION count_named_rows(job export_jobs, parts bigint[], of_query text, OUT accepted bigint, OUT refused bigint, OUT strangers bigint, OUT refused_strangers bigint, OUT own bigint) FROM PUBLIC;
+
+-- How the refused rows of a job stand, for the logins that may not read the rows themselves.
+CREATE FUNCTION public.count_refused_rows(of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint) RETURNS record
+    LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND withholds_rows(record_id)),
+           count(*) FILTER (WHERE NOT is_current AND withholds_rows(record_id)), count(*) FILTER (WHERE is_disputed)
+    INTO releasable, released, disputed FROM refused_rows_on_record(of_job);
+END $$;
+REVOKE ALL ON FUNCTION count_refused_rows(of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint) FROM PUBLIC;
+GRANT ALL ON FUNCTION count_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 -- Moves a schedule on by one run, which gets either its job or a row in open_periods.
 CREATE FUNCTION public.create_occurrence(destination uuid, own_definition jsonb, own_queries text, previous timestamp with time zone, due timestamp with time zone, job uuid, key text, unusable_key text, parameters jsonb, expected_by timestamp with time zone, latest timestamp with time zone, OUT moved_on boolean, OUT left_open text) RETURNS record
@@ -2978,6 +3483,7 @@ DECLARE
     missing export_jobs;
     keys text[];
     is_dismissed boolean;
+    refused uuid;
 BEGIN
     SELECT * INTO delivery FROM deliveries WHERE tenant_id = tenant AND delivery_key = key;
     SELECT * INTO latest FROM problems WHERE tenant_id = tenant AND delivery_key = key ORDER BY closed_at DESC NULLS FIRST LIMIT 1;
@@ -3008,6 +3514,13 @@ BEGIN
     -- Whatever goes wrong after a dismissal opens a new problem, which is then the latest.
     is_dismissed := coalesce(latest.closed_as = 'dismissed' AND latest.job_id = own.id, false);
     IF own.status = 'Completed' THEN
+        SELECT one.id INTO refused FROM export_jobs AS one JOIN job_answers AS standing ON standing.job_id = one.id
+        WHERE one.tenant_id = tenant AND one.delivery_key = ANY (keys) AND standing.result = 'partly_accepted' AND has_open_refusals(one.id)
+        ORDER BY standing.raised_at DESC LIMIT 1;
+        IF FOUND THEN
+            SELECT 'rows_refused', refused INTO state, job;
+            RETURN;
+        END IF;
         state := CASE WHEN is_dismissed AND latest.state = 'contradicted' THEN 'dismissed' ELSE 'delivered' END;
         RETURN;
     ELSIF own.status = 'OutcomeUnknown' THEN
@@ -3125,6 +3638,20 @@ BEGIN
     RETURN NULL;
 END $$;
 
+-- A person decides that an answer needs nothing more. Its parts that are tied keep counting.
+CREATE FUNCTION public.dismiss_answer(tenant uuid, of_answer uuid, person text, reason text) RETURNS text
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    UPDATE answers SET needs_person = false, dismissed_by = person, dismissed_because = reason, dismissed_at = clock_timestamp()
+    WHERE tenant_id = tenant AND id = of_answer AND needs_person;
+    RETURN CASE WHEN FOUND THEN 'Dismissed' WHEN EXISTS (SELECT FROM answers WHERE tenant_id = tenant AND id = of_answer) THEN 'NothingToDismiss'
+                ELSE 'NoSuchAnswer' END;
+END $$;
+REVOKE ALL ON FUNCTION dismiss_answer(tenant uuid, of_answer uuid, person text, reason text) FROM PUBLIC;
+GRANT ALL ON FUNCTION dismiss_answer TO waybill_api;
+
 -- Records a person's word that nobody needs to act on a problem, which is named by its own id or by that of its job. It
 -- changes no job.
 CREATE FUNCTION public.dismiss_problem(tenant uuid, named uuid, person text, reason text, OUT outcome text, OUT found_state text, OUT found_job uuid) RETURNS record
@@ -3166,6 +3693,41 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION dismiss_problem(tenant uuid, named uuid, person text, reason text, OUT outcome text, OUT found_state text, OUT found_job uuid) FROM PUBLIC;
 GRANT ALL ON FUNCTION dismiss_problem TO waybill_api;
+
+-- Why a part may not be about the one job that it fits. repeated: the same was said of another job. after_loss: a
+-- forgotten job may fit too. other_rows: the file had none of its rows.
+CREATE FUNCTION public.doubt_about(answer public.answers, part public.answer_parts) RETURNS text
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = part.job_id);
+    is_shared boolean := part.tied_by IN ('name', 'stem')
+                         AND EXISTS (SELECT FROM public.destinations WHERE id = job.destination_id AND contract @> '{"names_reused": true}');
+    copies uuid[] := ARRAY(SELECT id FROM public.answers
+                           WHERE destination_id = answer.destination_id AND sha256 = answer.sha256 AND id <> answer.id AND outcome = 'read'
+                             -- The word may stand in the answer's name.
+                             AND EXISTS (SELECT FROM public.answer_parts WHERE answer_id = answers.id AND quote IS NOT DISTINCT FROM part.quote));
+    named record;
+BEGIN
+    -- A partner who writes an old answer again has not refused the next job, and has not shown that its file arrived.
+    IF (part.refusals > 0 OR public.severity(part.file_result) > public.severity('accepted') OR job.status <> 'Completed') AND copies <> '{}'
+       AND NOT EXISTS (SELECT FROM public.answer_parts WHERE answer_id = ANY (copies) AND job_id = job.id) THEN
+        RETURN 'repeated';
+    ELSIF part.tied_by = 'rows' AND part.refusals > 0 AND EXISTS (
+        SELECT FROM public.answer_rows AS said
+        WHERE said.part_id = part.id AND said.result <> 'accepted' AND said.result = 'refused'
+          AND (SELECT bool_and(earlier.job_id <> job.id) FROM public.answer_rows AS before JOIN public.answer_parts AS earlier ON earlier.id = before.part_id
+               WHERE before.row_digest = said.row_digest AND before.result = 'refused' AND earlier.answer_id <> answer.id)) THEN
+        RETURN 'repeated';
+    ELSIF (is_shared OR part.tied_by = 'rows') AND public.was_lost_since(job.publish_intended_at) THEN
+        RETURN 'after_loss';
+    ELSIF part.named_rows > 0 AND part.tied_by <> 'rows' AND (is_shared OR part.file_result IS NULL) THEN
+        named := public.count_named_rows(job, ARRAY[part.id], answer.rules ->> 'query');
+        RETURN CASE WHEN named.own = 0 AND named.strangers > 0 THEN 'other_rows' END;
+    END IF;
+    RETURN NULL;
+END $$;
+REVOKE ALL ON FUNCTION doubt_about(answer answers, part answer_parts) FROM PUBLIC;
 
 -- When a schedule is resumed after a restore, adds to its open periods that they may have been sent.
 CREATE FUNCTION public.doubt_open_periods() RETURNS trigger
@@ -3234,6 +3796,19 @@ CREATE FUNCTION public.entries_of_row(row_digest uuid) RETURNS SETOF public.row_
     FROM public.row_entries
    WHERE ((row_entries.key = entries_of_row.row_digest) AND (NOT row_entries.is_current));
 END;
+
+-- Removes the rows' keys and the reasons together with an answer's content. The results stay.
+CREATE FUNCTION public.erase_answer_words() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    parts bigint[] := ARRAY(SELECT part.id FROM answers JOIN answer_parts AS part ON part.answer_id = answers.id WHERE upload_id = NEW.id);
+BEGIN
+    UPDATE answer_parts SET file_reason = NULL WHERE id = ANY (parts);
+    UPDATE answer_rows SET words = NULL, reason = NULL WHERE part_id = ANY (parts) AND result <> 'accepted';
+    RETURN NULL;
+END $$;
 
 -- Removes the content of a retired upload.
 CREATE FUNCTION public.erase_upload(upload uuid) RETURNS boolean
@@ -3430,6 +4005,32 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION finish_audit(entry bigint, result text) FROM PUBLIC;
 GRANT ALL ON FUNCTION finish_audit TO waybill_api, waybill_corrector, waybill_worker;
+
+-- Ends a reading, so that its findings count. False if another reading has begun.
+CREATE FUNCTION public.finish_reading(of_answer uuid, token uuid, ended_as text, why text, digest bytea, signer text, decrypted boolean) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    answer answers;
+    needed_person boolean := (SELECT needs_person AND problem IS NOT DISTINCT FROM why FROM answers WHERE id = of_answer);
+BEGIN
+    UPDATE answers SET read_at = clock_timestamp(), outcome = ended_as, problem = why, reader_digest = digest, signed_by = signer, was_encrypted = decrypted
+    WHERE id = of_answer AND reading = token AND read_at IS NULL RETURNING * INTO answer;
+    IF NOT FOUND THEN
+        RETURN false;
+    ELSIF ended_as <> 'read' THEN
+        PERFORM forget_findings(of_answer);
+    END IF;
+    WITH doubted AS MATERIALIZED (SELECT id, doubt_about(answer, part) AS doubt FROM answer_parts AS part WHERE answer_id = of_answer AND job_id IS NOT NULL)
+    UPDATE answer_parts SET job_id = NULL, tied_by = NULL, why_untied = doubt FROM doubted WHERE answer_parts.id = doubted.id AND doubt IS NOT NULL;
+    PERFORM settle_answer(of_answer);
+    PERFORM announce('answer.needs_person', tenant_id, destination_id, NULL, jsonb_build_object('answer', id, 'answer_name', name, 'outcome', outcome))
+    FROM answers WHERE id = of_answer AND needs_person AND NOT needed_person;
+    RETURN true;
+END $$;
+REVOKE ALL ON FUNCTION finish_reading(of_answer uuid, token uuid, ended_as text, why text, digest bytea, signer text, decrypted boolean) FROM PUBLIC;
+GRANT ALL ON FUNCTION finish_reading TO waybill_worker;
 
 -- Ends a batch. is_whole says that it was offered every row of its query. False if its rows were taken back, or some
 -- were lost.
@@ -3664,6 +4265,16 @@ BEGIN
        AND (public.set_of(later) IS NOT NULL OR public.set_of(earlier) IS NULL OR earlier.member_of IS NOT NULL);
 END $$;
 
+-- Removes the findings of a reading that did not come to its end.
+CREATE FUNCTION public.forget_findings(of_answer uuid) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    DELETE FROM public.answer_rows WHERE part_id = ANY (ARRAY(SELECT id FROM public.answer_parts WHERE answer_id = of_answer));
+    DELETE FROM public.answer_parts WHERE answer_id = of_answer;
+END $$;
+REVOKE ALL ON FUNCTION forget_findings(of_answer uuid) FROM PUBLIC;
+
 -- Allows a new login when a person resumes the destination, or when another of our sessions turns out to have caused
 -- the refusal.
 CREATE FUNCTION public.forget_refused_login() RETURNS trigger
@@ -3869,6 +4480,22 @@ BEGIN
     RETURN NEW;
 END $$;
 
+-- Skips what would give the partner its accepted rows again: a replacement, its publish fence, and the outcome Failed,
+-- which returns all rows.
+CREATE FUNCTION public.guard_partly_accepted() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    IF EXISTS (SELECT FROM export_jobs AS job JOIN job_answers ON job_id = job.id
+               WHERE job.tenant_id = NEW.tenant_id AND job.delivery_key = NEW.delivery_key AND result = 'partly_accepted'
+                 -- A replacement that has sent nothing may fail.
+                 AND (job.id = NEW.id OR NEW.status <> 'Failed')) THEN
+        RETURN NULL;
+    END IF;
+    RETURN NEW;
+END $$;
+
 -- Refuses to change or replace a purged job: its scope, and the evidence for a decision, are gone.
 CREATE FUNCTION public.guard_purged() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER
@@ -3947,6 +4574,26 @@ BEGIN
     END IF;
     RETURN NEW;
 END $$;
+
+-- True of a partly accepted job until a person has dismissed the problem, or nothing is disputed and each refused row
+-- was released or has left again.
+CREATE FUNCTION public.has_open_refusals(of_job uuid) RETURNS boolean
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM job_answers AS standing JOIN export_jobs AS job ON job.id = standing.job_id
+        WHERE standing.job_id = of_job AND standing.result = 'partly_accepted'
+          AND NOT EXISTS (SELECT FROM problems
+                          WHERE tenant_id = job.tenant_id AND delivery_key = owed_key(job) AND closed_as = 'dismissed' AND state = 'rows_refused'
+                            AND problems.raised_at >= standing.raised_at)
+          AND (standing.is_disputed OR standing.disputed_rows > 0 OR standing.refused_groups > 0 OR standing.refused_rows = 0
+               OR EXISTS (SELECT FROM refused_rows_on_record(of_job) WHERE coalesce(is_current, true))));
+END $$;
+REVOKE ALL ON FUNCTION has_open_refusals(of_job uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION has_open_refusals TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 -- True if the second definition of a schedule has no run that the first one lacks. A run that other days off move
 -- elsewhere is still the same run, so it is made up for if its new time has passed.
@@ -4136,6 +4783,11 @@ BEGIN
                                  AND (accepted.timeline = here.timeline OR accepted.standing))
             FROM public.database_history() AS here, public.database_origin AS origin);
 END $$;
+
+-- True if the destination has a reader of answers, or acknowledgments.
+CREATE FUNCTION public.is_answered(destination public.destinations) RETURNS boolean
+    LANGUAGE sql IMMUTABLE
+    RETURN (((destination).rules ? 'answers'::text) OR COALESCE((jsonb_typeof(((destination).contract -> 'acknowledgment'::text)) = 'object'::text), false));
 
 -- True if this replacement must not be published, because a newer file may have arrived under its name. Policy asks
 -- before the claim, and the publish fence asks again while the job holds the name.
@@ -4333,6 +4985,112 @@ BEGIN
           SELECT tenant_id, delivery_key FROM public.export_jobs WHERE id = of_set) AS original
     ORDER BY 1;
 END $$;
+
+-- The jobs whose files had each of these rows. Once a row was refused and has left again, only the later job counts.
+CREATE FUNCTION public.jobs_with_rows(digests uuid[]) RETURNS TABLE(digest uuid, jobs uuid[])
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN QUERY
+    WITH entry AS MATERIALIZED (SELECT one.key, one.batch_id, one.position FROM unnest(digests) AS wanted, public.entries_of_row(wanted) AS one),
+    carrier AS MATERIALIZED (
+        SELECT batch.id AS batch_id, (one.job).id AS job, one.positions
+        FROM public.row_batches AS batch, public.carriers_of(batch) AS one WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM entry))),
+    carried AS (
+        SELECT DISTINCT entry.key, carrier.job, EXISTS (
+                   SELECT FROM public.answer_rows AS said JOIN public.answer_parts AS part ON part.id = said.part_id
+                   WHERE said.row_digest = entry.key AND said.result = 'refused' AND part.job_id = carrier.job) AS was_refused
+        FROM entry JOIN carrier ON carrier.batch_id = entry.batch_id AND entry.position <@ carrier.positions)
+    SELECT key, coalesce(array_agg(job ORDER BY job) FILTER (WHERE NOT was_refused), array_agg(job ORDER BY job)) FROM carried GROUP BY key;
+END $$;
+REVOKE ALL ON FUNCTION jobs_with_rows(digests uuid[]) FROM PUBLIC;
+
+-- Adds up what the answers say of a job, and announces a change.
+CREATE FUNCTION public.judge_answers(of_job uuid) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = of_job);
+    earlier public.job_answers;
+    now public.job_answers;
+    whole record;
+    named record;
+    pending_groups bigint;
+    has_grown boolean;
+BEGIN
+    PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
+    SELECT * INTO earlier FROM public.job_answers WHERE job_id = of_job;
+    SELECT min(listed_at) FILTER (WHERE (part).file_result = 'refused') AS refused_at,
+           max(listed_at) FILTER (WHERE (part).file_result = 'accepted') AS accepted_at,
+           coalesce(bool_or((part).named_rows > (part).refusals
+                            AND EXISTS (SELECT FROM public.answer_rows WHERE part_id = (part).id AND result = 'accepted')), false) AS accepts_rows,
+           coalesce(bool_or((part).file_result = 'partly_accepted'), false) AS is_partly,
+           coalesce(bool_or((part).file_result IN ('accepted', 'partly_accepted')
+                            OR (accepts_unnamed_rows AND (part).file_result IS NULL)), false) AS accepts_the_rest,
+           coalesce(bool_or(accepts_unnamed_rows AND (part).file_result IS NULL
+                            AND NOT EXISTS (SELECT FROM public.answer_rows WHERE part_id = (part).id AND result = 'received')), false) AS accepts_unnamed_rows,
+           array_agg((part).id) AS parts, (array_agg(answer_id ORDER BY listed_at DESC))[1] AS answer_id, max(listed_at) AS answered_at
+    INTO whole FROM public.parts_of_job(of_job);
+    SELECT count(*) FILTER (WHERE result = 'refused' AND NOT is_group), count(*) FILTER (WHERE result = 'received' AND NOT is_group),
+           count(*) FILTER (WHERE result = 'refused' AND is_group), count(*) FILTER (WHERE result = 'received' AND is_group),
+           count(*) FILTER (WHERE is_disputed AND NOT is_group)
+    INTO now.refused_rows, now.pending_rows, now.refused_groups, pending_groups, now.disputed_rows FROM public.row_verdicts(of_job);
+    named := public.count_named_rows(job, whole.parts, (SELECT rules ->> 'query' FROM public.answers WHERE id = whole.answer_id));
+
+    -- A bank may accept a file at first sight and refuse it later. But a refusal after the rows were decided may be about a
+    -- copy of the file, and that of a replacement about its original.
+    now.was_accepted := whole.accepted_at IS NOT NULL;
+    now.is_disputed := whole.refused_at IS NOT NULL
+                       AND (whole.is_partly OR whole.accepts_rows OR whole.accepts_unnamed_rows
+                            OR (now.was_accepted AND (whole.accepted_at >= whole.refused_at OR job.replaces_job_id IS NOT NULL)));
+    -- "Partly" without a named row leaves open which rows are meant. So do a group that is not accepted, and a refused stranger.
+    now.accepts_the_rest := whole.accepts_the_rest AND whole.refused_at IS NULL AND now.refused_groups + pending_groups + named.refused_strangers = 0
+                            AND NOT (whole.is_partly AND now.refused_rows + now.pending_rows + named.accepted = 0)
+                            AND NOT (whole.is_partly AND now.refused_rows + now.pending_rows = 0 AND named.accepted < job.row_count);
+    now.result := CASE
+        WHEN now.is_disputed THEN 'partly_accepted'
+        WHEN whole.refused_at IS NOT NULL THEN 'refused'
+        WHEN named.refused > 0 AND named.refused = job.row_count AND named.accepted + now.disputed_rows = 0 AND NOT whole.is_partly THEN 'refused'
+        WHEN now.refused_rows + now.refused_groups > 0 OR (whole.is_partly AND NOT now.accepts_the_rest) THEN 'partly_accepted'
+        WHEN now.pending_rows = 0 AND (now.accepts_the_rest OR (named.accepted > 0 AND named.accepted >= job.row_count)) THEN 'accepted'
+        ELSE 'received' END;
+    now.accepted_rows := CASE
+        WHEN now.result = 'refused' THEN 0
+        WHEN now.is_disputed THEN NULL
+        WHEN now.accepts_the_rest AND job.row_count IS NOT NULL THEN greatest(job.row_count - now.refused_rows - now.pending_rows, 0)
+        WHEN now.accepts_the_rest OR (named.accepted = 0 AND (now.refused_groups > 0 OR whole.is_partly)) THEN NULL
+        ELSE greatest(least(named.accepted, job.row_count - named.refused), 0) END;
+
+    has_grown := earlier.result IS DISTINCT FROM now.result OR now.refused_rows + now.refused_groups > earlier.refused_rows + earlier.refused_groups
+                 OR now.is_disputed > earlier.is_disputed OR now.disputed_rows > earlier.disputed_rows;
+    IF NOT has_grown AND (earlier.accepted_rows, earlier.pending_rows) IS NOT DISTINCT FROM (now.accepted_rows, now.pending_rows) THEN
+        RETURN;
+    ELSIF now.disputed_rows > earlier.disputed_rows THEN
+        PERFORM public.withdraw_releases(job);
+    END IF;
+    DELETE FROM public.job_answers WHERE job_id = of_job;
+    INSERT INTO public.job_answers
+    VALUES (of_job, now.result, job.row_count, now.accepted_rows, now.refused_rows, now.pending_rows, now.refused_groups, now.accepts_the_rest,
+            now.is_disputed, now.disputed_rows, now.was_accepted, whole.answer_id, whole.answered_at, CASE WHEN has_grown THEN clock_timestamp() ELSE earlier.raised_at END,
+            earlier.result IS DISTINCT FROM now.result OR earlier.needs_look);
+    IF has_grown AND now.result = 'partly_accepted' THEN
+        -- Without its state, an open problem is announced again.
+        INSERT INTO public.problems (tenant_id, destination_id, delivery_key) VALUES (job.tenant_id, job.destination_id, public.owed_key(job))
+        ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE SET raised_at = excluded.raised_at, state = NULL;
+    END IF;
+    -- For other jobs a look does this, but a purged job has none.
+    IF job.purged_at IS NOT NULL AND earlier.result IS DISTINCT FROM now.result AND (job.status = 'Completed') = (now.result = 'refused') THEN
+        PERFORM public.announce_contradiction(job.id, CASE now.result
+            WHEN 'refused' THEN 'The partner refused a delivery that is recorded as Completed.'
+            ELSE 'The partner has answered a delivery that is recorded as Failed.' END);
+    END IF;
+    PERFORM public.announce('job.answered', job.tenant_id, job.destination_id, job.id, jsonb_build_object(
+        'delivery_key', job.delivery_key, 'answer', whole.answer_id, 'result', now.result, 'rows', job.row_count,
+        'accepted_rows', now.accepted_rows, 'refused_rows', now.refused_rows,
+        'summary', CASE WHEN now.result = 'partly_accepted' OR now.accepted_rows > 0 THEN
+                       to_char(now.accepted_rows, 'FM999,999,999,999') || ' of ' || to_char(job.row_count, 'FM999,999,999,999') || ' accepted' END));
+END $$;
+REVOKE ALL ON FUNCTION judge_answers(of_job uuid) FROM PUBLIC;
 
 -- Announces each missed deadline once, and returns those jobs.
 CREATE FUNCTION public.judge_deadlines() RETURNS SETOF uuid
@@ -4948,6 +5706,52 @@ CREATE FUNCTION public.owed_key(job public.export_jobs) RETURNS text
     LANGUAGE sql STABLE
     RETURN COALESCE((SELECT export_jobs.delivery_key FROM public.export_jobs WHERE (export_jobs.id = (owed_key.job).member_of)), (job).delivery_key);
 
+-- Finds or creates the part for a quoted word, or for rows that these jobs have carried. It is tied if exactly one job
+-- fits.
+CREATE FUNCTION public.part_for(answer public.answers, word text, kinds text[], jobs_with_rows uuid[]) RETURNS bigint
+    LANGUAGE plpgsql
+    AS $_$
+DECLARE
+    label text := coalesce('word ' || word, 'rows ' || jobs_with_rows::text, 'nothing');
+    serial text := CASE WHEN word ~ '^[0-9]+$' THEN regexp_replace(word, '^0+(?=.)', '') END;
+    part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = answer.id AND grouped_by = label);
+    matches public.quotes[];
+    fits uuid[];
+BEGIN
+    IF part IS NOT NULL THEN
+        RETURN part;
+    END IF;
+    -- A reused name fits every delivery that the destination has ever made.
+    matches := ARRAY(SELECT one FROM unnest(kinds) AS wanted, LATERAL (
+                         SELECT quotes AS one FROM public.quotes
+                         WHERE destination_id = answer.destination_id AND kind = wanted AND authorized_at < answer.listed_at
+                           AND quote = CASE wanted WHEN 'serial' THEN serial ELSE word END
+                         ORDER BY authorized_at DESC LIMIT 100) AS latest);
+    fits := public.best_fits(answer, coalesce(jobs_with_rows, ARRAY(SELECT job_id FROM unnest(matches))));
+    INSERT INTO public.answer_parts (answer_id, number, grouped_by, quote, fitting_jobs, job_id, tied_by, why_untied)
+    SELECT answer.id, (SELECT coalesce(max(number), 0) + 1 FROM public.answer_parts WHERE answer_id = answer.id), label, word, fits,
+           CASE WHEN cardinality(fits) = 1 THEN fits[1] END,
+           CASE WHEN cardinality(fits) = 1 THEN coalesce((SELECT min(kind) FROM unnest(matches) WHERE job_id = fits[1]), 'rows') END,
+           CASE WHEN label = 'nothing' THEN 'names_nothing' WHEN cardinality(fits) = 0 THEN 'fits_none'
+                WHEN cardinality(fits) > 1 THEN 'fits_several' END
+    RETURNING id INTO part;
+    RETURN part;
+END $_$;
+REVOKE ALL ON FUNCTION part_for(answer answers, word text, kinds text[], jobs_with_rows uuid[]) FROM PUBLIC;
+
+-- The parts that count for a job: those of answers that were read to their end.
+CREATE FUNCTION public.parts_of_job(job uuid) RETURNS TABLE(part public.answer_parts, answer_id uuid, listed_at timestamp with time zone, accepts_unnamed_rows boolean)
+    LANGUAGE sql STABLE
+    BEGIN ATOMIC
+ SELECT one.*::public.answer_parts AS one,
+     answer.id,
+     answer.listed_at,
+     ((answer.rules ->> 'accepts_unnamed_rows'::text))::boolean AS bool
+    FROM (public.answer_parts one
+      JOIN public.answers answer ON ((answer.id = one.answer_id)))
+   WHERE ((one.job_id = parts_of_job.job) AND (answer.outcome = 'read'::text));
+END;
+
 -- Copies the job's destination into a new look.
 CREATE FUNCTION public.place_look() RETURNS trigger
     LANGUAGE plpgsql
@@ -5077,6 +5881,28 @@ END $$;
 REVOKE ALL ON FUNCTION put_version_in_force(own_host text, own_directory text, occasion text, version jsonb, OUT changes text, OUT removed text[]) FROM PUBLIC;
 GRANT ALL ON FUNCTION put_version_in_force TO waybill_worker;
 
+-- Lets answers name the jobs from before the destination had any.
+CREATE FUNCTION public.quote_earlier_jobs() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    IF is_answered(NEW) AND NOT is_answered(OLD) THEN
+        PERFORM add_earlier_quotes(NEW.id);
+    END IF;
+    RETURN NULL;
+END $$;
+
+-- Writes a job's quotes at cutoff 2.
+CREATE FUNCTION public.quote_job() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    PERFORM add_quotes(NEW) FROM destinations WHERE id = NEW.destination_id AND is_answered(destinations);
+    RETURN NULL;
+END $$;
+
 -- Sets :delivered_until back to before this batch, because rows of it are owed again and every later batch has withheld
 -- them.
 CREATE FUNCTION public.reach_back_to(batch public.row_batches) RETURNS void
@@ -5161,6 +5987,62 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION record_served_version(own_host text, own_directory text, version jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION record_served_version TO waybill_recovery, waybill_worker;
+
+-- The refused rows of a job. A row has no record if the job's file has no such key, and is not current once it was
+-- released or has left again.
+CREATE FUNCTION public.refused_rows_on_record(of_job uuid) RETURNS TABLE(row_digest uuid, record_id integer, is_disputed boolean, is_current boolean)
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    RETURN QUERY
+    WITH carried AS MATERIALIZED (
+        SELECT batch.id, batch.record_id, one.positions,
+               ARRAY(SELECT (other.job).id FROM carriers_of(batch) AS other WHERE (other.job).id <> of_job AND other.positions && one.positions) AS others
+        FROM export_jobs AS job, rows_carried_by(job) AS one, row_batches AS batch WHERE job.id = of_job AND batch.id = one.batch_id)
+    SELECT verdict.row_digest, entry.record_id,
+           -- A partner may refuse the rows of a resend just because they have accepted them before.
+           verdict.is_disputed OR EXISTS (SELECT FROM unnest(entry.others) AS other WHERE (verdict_of_row(other, verdict.row_digest)).result = 'accepted'),
+           entry.is_current
+    FROM row_verdicts(of_job) AS verdict
+    LEFT JOIN LATERAL (SELECT carried.record_id, carried.others, one.is_current
+                       FROM entries_of_row(verdict.row_digest) AS one JOIN carried ON carried.id = one.batch_id AND one.position <@ carried.positions
+                       LIMIT 1) AS entry ON true
+    WHERE verdict.result = 'refused' AND NOT verdict.is_group;
+END $$;
+REVOKE ALL ON FUNCTION refused_rows_on_record(of_job uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION refused_rows_on_record TO waybill_api;
+
+-- Lets exactly the rows leave again that the partner has refused of this job. Without a person, it only counts.
+CREATE FUNCTION public.release_refused_rows(tenant uuid, of_job uuid, person text, why text, OUT outcome text, OUT released bigint, OUT released_before bigint, OUT disputed bigint, OUT not_on_record bigint) RETURNS record
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE tenant_id = tenant AND id = of_job);
+    standing job_answers;
+BEGIN
+    -- No build takes a row, and no answer changes one, between the choice of the rows and their release.
+    PERFORM FROM row_records WHERE destination_id = job.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
+    SELECT * INTO standing FROM job_answers WHERE job_id = job.id;
+    SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed), count(*) FILTER (WHERE NOT is_current),
+           count(*) FILTER (WHERE is_current AND is_disputed), count(*) FILTER (WHERE is_current IS NULL)
+    INTO released, released_before, disputed, not_on_record FROM refused_rows_on_record(job.id);
+    outcome := CASE WHEN standing.result = 'refused' THEN 'WhollyRefused' WHEN standing.is_disputed THEN 'Disputed'
+                    WHEN EXISTS (SELECT FROM refused_rows_on_record(job.id) WHERE NOT withholds_rows(record_id)) THEN 'SendsAll'
+                    WHEN released = 0 THEN 'NothingToRelease' WHEN job.status <> 'Completed' THEN 'NotCompleted'
+                    -- The rows may have been released, and have left again, in the lost time.
+                    WHEN was_lost_since(job.publish_intended_at) THEN 'BeforeLoss' ELSE 'Released' END;
+    IF outcome <> 'Released' THEN
+        released := 0;
+    ELSIF person IS NOT NULL THEN
+        PERFORM release_rows(record_id, digests, person, why)
+        FROM (SELECT record_id, array_agg(row_digest) AS digests FROM refused_rows_on_record(job.id) WHERE is_current AND NOT is_disputed GROUP BY record_id) AS one;
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION release_refused_rows(tenant uuid, of_job uuid, person text, why text, OUT outcome text, OUT released bigint, OUT released_before bigint, OUT disputed bigint, OUT not_on_record bigint) FROM PUBLIC;
+GRANT ALL ON FUNCTION release_refused_rows TO waybill_api;
 
 -- Lets rows leave again, by a person's decision, and returns how many had been withheld.
 CREATE FUNCTION public.release_rows(of_record integer, keys uuid[], person text, why text) RETURNS integer
@@ -5266,6 +6148,45 @@ BEGIN
     RETURN NULL;
 END $$;
 
+-- Makes a look due for each job whose result has changed, so that the reconciler weighs it.
+CREATE FUNCTION public.request_answer_looks() RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    WITH ended AS (
+        SELECT job.id, job.attempt_id, job.purged_at FROM job_answers JOIN export_jobs AS job ON job.id = job_id
+        WHERE needs_look AND job.status <> 'Delivering' LIMIT 1000 FOR UPDATE OF job_answers SKIP LOCKED),
+    requested AS (
+        INSERT INTO looks AS look (job_id, attempt_id, purpose, next_at, until)
+        SELECT id, attempt_id, 'acknowledgment', clock_timestamp(), clock_timestamp() FROM ended WHERE purged_at IS NULL
+        ON CONFLICT (job_id, attempt_id) DO UPDATE
+        SET purpose = CASE WHEN look.ended_at IS NULL THEN look.purpose ELSE excluded.purpose END,
+            until = CASE WHEN look.ended_at IS NULL THEN look.until ELSE excluded.until END,
+            next_at = least(look.next_at, excluded.next_at), ended_at = NULL
+        -- A look that is under way may have read the standing before it changed.
+        WHERE look.token IS NULL OR look.expires_at < clock_timestamp()
+        RETURNING job_id)
+    UPDATE job_answers SET needs_look = false
+    WHERE job_id IN (SELECT job_id FROM requested UNION ALL SELECT id FROM ended WHERE purged_at IS NOT NULL);
+END $$;
+REVOKE ALL ON FUNCTION request_answer_looks() FROM PUBLIC;
+GRANT ALL ON FUNCTION request_answer_looks TO waybill_worker;
+
+-- Makes a round due, in which unreadable answers are read again. False if the destination has no reader.
+CREATE FUNCTION public.request_answers(tenant uuid, destination uuid) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    INSERT INTO answer_folders (destination_id, requested_at)
+    SELECT id, clock_timestamp() FROM destinations WHERE tenant_id = tenant AND id = destination AND rules ? 'answers'
+    ON CONFLICT (destination_id) DO UPDATE SET requested_at = excluded.requested_at;
+    RETURN FOUND;
+END $$;
+REVOKE ALL ON FUNCTION request_answers(tenant uuid, destination uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION request_answers TO waybill_api;
+
 -- Marks and returns the uploads that nothing can need any more.
 CREATE FUNCTION public.retire_uploads(keep interval, with_bucket boolean) RETURNS SETOF public.uploads
     LANGUAGE plpgsql SECURITY DEFINER
@@ -5330,6 +6251,48 @@ BEGIN
         'obstacle', CASE WHEN job.status = 'Queued' AND EXISTS (SELECT FROM public.kept_files WHERE job_id = job.id AND is_fixed)
                          THEN public.obstacle_of_rows_in(job) END);
 END $$;
+
+-- The rows and groups of a job that are refused or not decided yet, each with the finding that says so. A refusal
+-- always counts; it is disputed if the row was also accepted, in the answer that first refused it or a later one.
+CREATE FUNCTION public.row_verdicts(job uuid) RETURNS TABLE(row_digest uuid, is_group boolean, result text, is_disputed boolean, part_id bigint, number integer)
+    LANGUAGE sql STABLE
+    BEGIN ATOMIC
+ WITH doubted AS (
+          SELECT DISTINCT ON (said.row_digest) said.row_digest,
+             said.is_group,
+             said.result,
+             said.part_id,
+             said.number,
+             tied.listed_at,
+             min(tied.listed_at) FILTER (WHERE (said.result = 'refused'::text)) OVER (PARTITION BY said.row_digest) AS refused_at
+            FROM (public.parts_of_job(row_verdicts.job) tied(part, answer_id, listed_at, accepts_unnamed_rows)
+              JOIN public.answer_rows said ON (((said.part_id = (tied.part).id) AND (said.result <> 'accepted'::text))))
+           ORDER BY said.row_digest, (said.result = 'refused'::text) DESC, tied.listed_at DESC, said.number
+         ), weighed AS (
+          SELECT doubted.row_digest,
+             doubted.is_group,
+             doubted.result,
+             doubted.part_id,
+             doubted.number,
+             doubted.listed_at,
+             doubted.refused_at,
+             ( SELECT max(tied.listed_at) AS max
+                    FROM (public.answer_rows said
+                      JOIN public.parts_of_job(row_verdicts.job) tied(part, answer_id, listed_at, accepts_unnamed_rows) ON ((said.part_id = (tied.part).id)))
+                   WHERE ((said.row_digest = doubted.row_digest) AND (said.result = 'accepted'::text))) AS accepted_at
+            FROM doubted
+         )
+  SELECT weighed.row_digest,
+     weighed.is_group,
+     weighed.result,
+     COALESCE((weighed.accepted_at >= weighed.refused_at), false) AS "coalesce",
+     weighed.part_id,
+     weighed.number
+    FROM weighed
+   WHERE ((weighed.result = 'refused'::text) OR ((weighed.accepted_at IS NULL) AND (NOT (EXISTS ( SELECT
+            FROM public.parts_of_job(row_verdicts.job) later(part, answer_id, listed_at, accepts_unnamed_rows)
+           WHERE ((later.listed_at > weighed.listed_at) AND ((later.part).file_result = 'accepted'::text)))))));
+END;
 
 -- The rows in a job's file: those of its kept file, or those that its last attempt has taken.
 CREATE FUNCTION public.rows_carried_by(job public.export_jobs) RETURNS TABLE(batch_id bigint, positions int4multirange)
@@ -5593,6 +6556,29 @@ CREATE FUNCTION public.set_of(job public.export_jobs) RETURNS uuid
 BEGIN
     RETURN coalesce(job.member_of, (SELECT member_of FROM public.export_jobs WHERE member_of = coalesce(job.replaces_job_id, job.id) LIMIT 1));
 END $$;
+
+-- Lets an answer count for the jobs that it is tied to, and notes whether it needs a person.
+CREATE FUNCTION public.settle_answer(of_answer uuid) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    UPDATE public.answers
+    SET needs_person = dismissed_at IS NULL AND (outcome = 'unreadable' OR EXISTS (SELECT FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NULL))
+    WHERE id = of_answer;
+    -- No build may take a row while its release is withdrawn. A release takes this lock first, too.
+    PERFORM FROM public.row_records
+    WHERE destination_id = (SELECT destination_id FROM public.answers WHERE id = of_answer)
+      AND EXISTS (SELECT FROM public.answer_parts AS part JOIN public.job_answers USING (job_id) WHERE part.answer_id = of_answer AND refused_rows > 0)
+    ORDER BY id FOR NO KEY UPDATE;
+    PERFORM public.judge_answers(job_id)
+    FROM (SELECT DISTINCT job_id FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NOT NULL ORDER BY job_id) AS tied;
+END $$;
+REVOKE ALL ON FUNCTION settle_answer(of_answer uuid) FROM PUBLIC;
+
+-- Orders the results of answers. A higher one overrides a lower one, and no result is the lowest.
+CREATE FUNCTION public.severity(result text) RETURNS integer
+    LANGUAGE sql IMMUTABLE
+    RETURN COALESCE(array_position('{received,accepted,partly_accepted,refused}'::text[], result), 0);
 
 -- The claims of a job that count against max_attempts: all but those that a host gave back for a reason of its own.
 CREATE FUNCTION public.spent_attempts(job uuid, attempt_count integer) RETURNS integer
@@ -5970,6 +6956,41 @@ BEGIN
     RETURN NULL;
 END $$;
 
+-- A person ties a part that fits no job, or several. Without a number, it is the only such part of the answer. A tie is
+-- never undone.
+CREATE FUNCTION public.tie_answer(tenant uuid, of_answer uuid, part_number integer, to_job uuid, person text, reason text) RETURNS text
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    answer answers;
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE tenant_id = tenant AND id = to_job);
+    untied bigint[];
+BEGIN
+    SELECT * INTO answer FROM answers WHERE tenant_id = tenant AND id = of_answer FOR NO KEY UPDATE;
+    untied := ARRAY(SELECT id FROM answer_parts WHERE answer_id = answer.id AND job_id IS NULL AND coalesce(number = part_number, true));
+    IF answer.id IS NULL THEN
+        RETURN 'NoSuchAnswer';
+    ELSIF job.id IS NULL THEN
+        RETURN 'NoSuchJob';
+    ELSIF answer.outcome IS DISTINCT FROM 'read' THEN
+        RETURN 'NotRead';
+    ELSIF cardinality(untied) = 0 THEN
+        RETURN 'NothingToTie';
+    ELSIF cardinality(untied) > 1 THEN
+        RETURN 'SeveralParts';
+    ELSIF job.destination_id <> answer.destination_id THEN
+        RETURN 'OtherDestination';
+    ELSIF NOT coalesce(job.delivery_authorized_at < answer.listed_at AND may_have_arrived(job), false) THEN
+        RETURN 'NotSentBefore';
+    END IF;
+    UPDATE answer_parts SET job_id = to_job, tied_by = 'person', why_untied = NULL, decided_by = person, decided_because = reason WHERE id = untied[1];
+    PERFORM settle_answer(of_answer);
+    RETURN 'Tied';
+END $$;
+REVOKE ALL ON FUNCTION tie_answer(tenant uuid, of_answer uuid, part_number integer, to_job uuid, person text, reason text) FROM PUBLIC;
+GRANT ALL ON FUNCTION tie_answer TO waybill_api;
+
 -- The time that {date} and {time} show in the names of a job. The claim gives plugins the same.
 CREATE FUNCTION public.time_in_names(job uuid) RETURNS timestamp with time zone
     LANGUAGE sql STABLE
@@ -6006,7 +7027,7 @@ CREATE FUNCTION public.upload_is_needed(upload uuid, keep interval) RETURNS bool
     LANGUAGE plpgsql STABLE
     AS $$
 BEGIN
-    RETURN coalesce((
+    RETURN answer_is_needed(upload) OR coalesce((
         SELECT CASE
             WHEN bool_or(job.purged_at IS NOT NULL) THEN false
             WHEN bool_or(job.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
@@ -6045,6 +7066,32 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION use_token(digest bytea) FROM PUBLIC;
 GRANT ALL ON FUNCTION use_token TO waybill_api, waybill_recovery, waybill_worker;
+
+-- What the partner has said of one row of a job's file. The result is null if it has not answered.
+CREATE FUNCTION public.verdict_of_row(of_job uuid, digest uuid, OUT result text, OUT code text, OUT reason text, OUT is_disputed boolean) RETURNS record
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    standing job_answers := (SELECT one FROM job_answers AS one WHERE job_id = of_job);
+    named record;
+BEGIN
+    SELECT said.result, said.code, said.reason, min(tied.listed_at) FILTER (WHERE said.result = 'refused') OVER () AS refused_at,
+           max(tied.listed_at) FILTER (WHERE said.result = 'accepted') OVER () AS accepted_at INTO named
+    FROM answer_rows AS said JOIN parts_of_job(of_job) AS tied ON said.part_id = (tied.part).id
+    WHERE said.row_digest = digest AND NOT said.is_group ORDER BY severity(said.result) DESC, tied.listed_at DESC LIMIT 1;
+    is_disputed := coalesce(standing.is_disputed OR (named.result = 'refused' AND named.accepted_at >= named.refused_at), false);
+    IF named.result IS DISTINCT FROM 'refused' AND (standing.result = 'refused' OR standing.is_disputed) THEN
+        SELECT 'refused', (part).file_code, (part).file_reason INTO result, code, reason
+        FROM parts_of_job(of_job) ORDER BY severity((part).file_result) DESC, listed_at DESC LIMIT 1;
+    ELSIF named.result IN ('refused', 'accepted') OR (named.result = 'received' AND standing.pending_rows > 0) THEN
+        SELECT named.result, named.code, named.reason INTO result, code, reason;
+    ELSIF standing.job_id IS NOT NULL THEN
+        result := CASE WHEN standing.accepts_the_rest THEN 'accepted' ELSE 'received' END;
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION verdict_of_row(of_job uuid, digest uuid, OUT result text, OUT code text, OUT reason text, OUT is_disputed boolean) FROM PUBLIC;
+GRANT ALL ON FUNCTION verdict_of_row TO waybill_api;
 
 -- Puts a job into the line for a name, while this attempt owns it.
 CREATE FUNCTION public.wait_for_name(job uuid, attempt uuid, final_name text, seen jsonb, delay double precision) RETURNS void
@@ -6136,6 +7183,15 @@ REVOKE ALL ON FUNCTION was_canceled(job export_jobs) FROM PUBLIC;
 GRANT ALL ON FUNCTION was_canceled TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+-- True if a restore or a failover may have lost commits from after this moment.
+CREATE FUNCTION public.was_lost_since(moment timestamp with time zone) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN public.installation_is_held()
+        OR EXISTS (SELECT FROM public.accepted_losses WHERE job_id IS NULL AND NOT (standing AND fences_intact) AND recorded_at > moment);
+END $$;
+
 -- Why rows may have left that the record lacks: restored or earlier_files. No job of the destination starts until a
 -- person confirms the record.
 CREATE FUNCTION public.why_rows_wait(destination uuid) RETURNS text
@@ -6146,6 +7202,23 @@ BEGIN
                             WHEN lacks_earlier_files THEN 'earlier_files' END)
             FROM public.row_records WHERE destination_id = destination AND retired_at IS NULL AND send <> 'all');
 END $$;
+
+-- Withholds the refused rows again that the partner has accepted since their release, unless a build has taken them.
+CREATE FUNCTION public.withdraw_releases(job public.export_jobs) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    UPDATE public.row_entries AS entry SET released_by = NULL, is_current = true
+    FROM public.row_verdicts(job.id) AS verdict, public.rows_carried_by(job) AS carried
+    WHERE verdict.is_disputed AND entry.key = verdict.row_digest AND NOT entry.is_current
+      AND entry.batch_id = carried.batch_id AND entry.position <@ carried.positions
+      -- A person who releases a row after its acceptance knows of it.
+      AND (SELECT built_at FROM public.row_batches WHERE id = entry.released_by)
+          < (SELECT max(answer.read_at) FROM public.answer_rows AS said JOIN public.answer_parts AS part ON part.id = said.part_id
+             JOIN public.answers AS answer ON answer.id = part.answer_id WHERE said.row_digest = entry.key AND said.result = 'accepted' AND part.job_id = job.id)
+      AND NOT EXISTS (SELECT FROM public.entries_of_row(entry.key) AS other WHERE other.is_current OR other.batch_id > entry.batch_id);
+END $$;
+REVOKE ALL ON FUNCTION withdraw_releases(job export_jobs) FROM PUBLIC;
 
 -- Records that a running host no longer serves these destinations.
 CREATE FUNCTION public.withdraw_served_versions(own_host text, withdrawn uuid[]) RETURNS void
@@ -6163,3 +7236,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION withdraw_served_versions(own_host text, withdrawn uuid[]) FROM PUBLIC;
 GRANT ALL ON FUNCTION withdraw_served_versions TO waybill_recovery, waybill_worker;
+
+-- False if every file has all rows of the query, so that a release would change nothing.
+CREATE FUNCTION public.withholds_rows(of_record integer) RETURNS boolean
+    LANGUAGE sql STABLE
+    RETURN (SELECT (row_records.send <> 'all'::text) FROM public.row_records WHERE (row_records.id = withholds_rows.of_record));
