@@ -119,7 +119,7 @@ wasi_target() {
         step "asking rustup for wasm32-wasip2, for a minute at most"
         timeout 60 rustup target add wasm32-wasip2 >/dev/null 2>&1 && return 0
     fi
-    step "wasm32-wasip2 is missing, so the tests of Rust plugins that print or use crates will fail; run: rustup target add wasm32-wasip2"
+    step "wasm32-wasip2 is missing, so no Rust plugin with crates will be tested; to test one, run: rustup target add wasm32-wasip2"
 }
 
 debian_guest_compiler() {

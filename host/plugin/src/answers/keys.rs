@@ -1,11 +1,11 @@
 //! The keys with which a destination's answers are decrypted and verified. They are read from files, so all of this blocks.
 
-use time::OffsetDateTime;
 use waybill_bundle::AnswerTerms;
 use waybill_envelope::{DecryptionKeys, KeyError, Opener, SenderKeys, UsableKeys};
 use waybill_remote::SecretRef;
 
 use crate::destination::Destination;
+use crate::destination::sealing::time_for_keys;
 
 /// How the keys stand now. Each is `None` if the destination has no such key.
 pub struct AnswerKeys {
@@ -18,7 +18,7 @@ pub struct AnswerKeys {
 impl AnswerKeys {
     pub fn check(destination: &Destination, terms: &AnswerTerms) -> Self {
         Self {
-            decryption: with_decryption_keys(destination, |keys| keys.usable(now())),
+            decryption: with_decryption_keys(destination, |keys| keys.usable(time_for_keys())),
             senders: sender_keys(terms).map(|keys| keys.map(|keys| keys.usable)),
         }
     }
@@ -46,12 +46,7 @@ fn with_decryption_keys<T>(
 
 fn sender_keys(terms: &AnswerTerms) -> Option<Result<SenderKeys, KeyError>> {
     terms.signed_by.as_ref().map(|file| {
-        SenderKeys::read(terms.public_keys.as_deref().unwrap_or_default(), now())
+        SenderKeys::read(terms.public_keys.as_deref().unwrap_or_default(), time_for_keys())
             .map_err(|error| KeyError { why: format!("{file} (`signed_by` under [answers]): {error}"), ..error })
     })
-}
-
-#[expect(clippy::disallowed_methods, reason = "a key ends by the calendar, also where there is no database")]
-fn now() -> OffsetDateTime {
-    OffsetDateTime::now_utc()
 }

@@ -174,9 +174,8 @@ impl Destination {
     }
 
     /// Reads and checks the keys for signing and encrypting. It reads files, and so blocks.
-    #[expect(clippy::disallowed_methods, reason = "a key ends by the calendar, also where there is no database")]
     pub fn envelope(&self) -> Result<Envelope, KeyError> {
-        let now = OffsetDateTime::now_utc();
+        let now = time_for_keys();
         let recipients = self.setting("recipients").map(|text| waybill_envelope::recipients(text, now));
         let signer = self.signing_key.as_ref().map(|signing| {
             let read = |secret: &waybill_remote::SecretRef| {
@@ -214,4 +213,10 @@ impl<R: Read> Read for Stoppable<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.1.is_cancelled() { Err(io::Error::other("stopped")) } else { self.0.read(buffer) }
     }
+}
+
+/// The moment at which keys must be valid.
+#[expect(clippy::disallowed_methods, reason = "a key ends by the calendar, also where there is no database")]
+pub(crate) fn time_for_keys() -> OffsetDateTime {
+    OffsetDateTime::now_utc()
 }

@@ -49,6 +49,11 @@ fn said(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
 }
 
+fn has_wasi_target() -> anyhow::Result<bool> {
+    let printed = Command::new("rustc").args(["--print", "target-libdir", "--target", "wasm32-wasip2"]).output()?;
+    Ok(std::path::Path::new(String::from_utf8(printed.stdout)?.trim()).is_dir())
+}
+
 /// Builds the case's file. Returns the lines in the archive, and all that the test has said.
 fn facts(bundle: &BundleDirectory) -> anyhow::Result<(Vec<String>, String)> {
     let tested = bundle.author("test", &["--fault", "plain", "--bless", "--log", "guest=info"])?;
@@ -63,6 +68,17 @@ fn facts(bundle: &BundleDirectory) -> anyhow::Result<(Vec<String>, String)> {
 fn plg_07_ordinary_crates_work_and_one_that_cannot_is_named() -> anyhow::Result<()> {
     let bundle = BundleDirectory::empty()?;
     bundle.author("new", &["--language", "rust", "--part", "builder"])?;
+    if !has_wasi_target()? {
+        // Where rustup cannot fetch the target, the author is told what a plugin lacks without it.
+        let built = bundle.author("build", &[])?;
+        assert!(
+            built.status.success() && said(&built).contains("crates have no clock or randomness"),
+            "{}",
+            said(&built)
+        );
+        eprintln!("wasm32-wasip2 is not installed, so no crate was tried");
+        return Ok(());
+    }
     // Our own lock file pins the crates' versions.
     std::fs::copy(repository().join("Cargo.lock"), bundle.path().join("Cargo.lock"))?;
     let manifest = String::from_utf8(bundle.read("builder/Cargo.toml")?)?;

@@ -14,3 +14,11 @@ fn built(name: &str) -> anyhow::Result<BundleDirectory> {
     anyhow::ensure!(built.status.success(), "{}", String::from_utf8_lossy(&[built.stdout, built.stderr].concat()));
     Ok(bundle)
 }
+
+/// Has the example's case write its file, as the README says.
+fn keep_file_as(bundle: &BundleDirectory, golden: &str) -> anyhow::Result<()> {
+    let case = String::from_utf8(bundle.read("tests/orders.toml")?)?;
+    bundle.write("tests/orders.toml", &format!("golden = '{golden}'\n{case}"))?;
+    anyhow::ensure!(bundle.report(&["--fault", "plain", "--bless"])?.0 == Some(0), "the golden file was not written");
+    Ok(())
+}

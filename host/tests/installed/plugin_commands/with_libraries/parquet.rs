@@ -27,6 +27,7 @@ fn of_rows(bundle: &BundleDirectory, rows: &str) -> anyhow::Result<Value> {
 #[ignore = "compiles a large crate: make examples"]
 fn pyarrow_reads_what_the_example_writes() -> anyhow::Result<()> {
     let bundle = super::built("parquet")?;
+    super::keep_file_as(&bundle, "golden/orders.parquet")?;
     let (code, report) = bundle.report(&[])?;
     assert_eq!((code, wrong(&report)), (Some(0), Vec::new()));
     let expected = json!({

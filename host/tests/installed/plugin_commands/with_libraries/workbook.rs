@@ -27,6 +27,7 @@ fn cells(sheet: &Value, property: &str) -> Value {
 #[ignore = "builds and compiles a component in Python: make examples"]
 fn openpyxl_reads_what_the_example_writes() -> anyhow::Result<()> {
     let bundle = super::built("workbook")?;
+    super::keep_file_as(&bundle, "golden/orders.xlsx")?;
     let (code, report) = bundle.report(&[])?;
     assert_eq!((code, wrong(&report)), (Some(0), Vec::new()));
     let sheet = read_by_openpyxl(&bundle)?;
