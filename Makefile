@@ -89,6 +89,7 @@ lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@tests/setup.sh bench
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released tests/tools/write_schema.py
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports plugins/examples/workbook/builder
+	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports host/src/cli/plugin/{build,template}/python
 	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/bench tests/tools plugins/javascript/*.js host/src/cli/plugin/template/javascript/*.js
 	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/console/assets tests/tools/{browser,flows}.js
 	@target/tools/node/node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --target es2022 --module es2022 host/console/assets/*.{js,ts}

@@ -15,6 +15,9 @@ import posix
 import stat
 import sys
 import zlib
+from collections.abc import Callable
+from types import TracebackType
+from typing import IO, Any, Self
 
 # Where the compiler mounts the standard library, the bindings, the plugin's sources and its packages.
 LIBRARY, BINDINGS, SOURCES, PACKAGES = "/python", "/world", "/0", "/1"
@@ -51,7 +54,7 @@ def start(module: str, native: dict[str, str]) -> type:
     import tempfile
     import traceback
 
-    def report(_kind, error, _frames):
+    def report(_kind: type[BaseException], error: BaseException, _frames: TracebackType | None) -> None:
         explain(error, native)
         traceback.print_exception(error, limit=-FRAMES)
 
@@ -102,34 +105,35 @@ def check_size() -> None:
         )
 
 
-def packed_path(path) -> str | None:
+def packed_path(path: object) -> str | None:
     """The path in its normal form, if it names a packed file or directory."""
     if not isinstance(path, str | bytes | os.PathLike):
         return None
-    path = os.path.normpath(os.fsdecode(path))
-    return path if path in files or path in directories else None
+    normal = os.path.normpath(os.fsdecode(path))
+    return normal if normal in files or normal in directories else None
 
 
 class PackedFirst:
     """Stands in for a function whose first argument is a path. Like a built-in function, it does not bind as a method."""
 
-    def __init__(self, original, of_packed):
+    def __init__(self, original: Callable[..., Any], of_packed: Callable[..., Any]) -> None:
         self.original, self.of_packed = original, of_packed
         self.__name__ = self.__qualname__ = original.__name__
 
-    def __call__(self, *arguments, **named):
+    def __call__(self, *arguments: Any, **named: Any) -> Any:
         path = packed_path(arguments[0]) if arguments else None
         return self.of_packed(path, *arguments[1:], **named) if path else self.original(*arguments, **named)
 
 
 def serve_packed_files() -> None:
     builtins.open = io.open = PackedFirst(io.open, open_packed)
-    for name, of_packed in [("stat", status), ("lstat", status), ("listdir", names_in), ("scandir", Entries)]:
+    stand_ins: dict[str, Callable[..., Any]] = {"stat": status, "lstat": status, "listdir": names_in, "scandir": Entries}
+    for name, of_packed in stand_ins.items():
         function = PackedFirst(getattr(posix, name), of_packed)
         # The import system calls `posix`, and everything else calls `os`.
         setattr(posix, name, function)
         setattr(os, name, function)
-    loader = importlib.machinery.SourceFileLoader
+    loader: Any = importlib.machinery.SourceFileLoader
     get_data = loader.get_data
     loader.get_data = lambda self, path: content_of(packed) if (packed := packed_path(path)) else get_data(self, path)
 
@@ -144,7 +148,16 @@ class PackedFile(io.BytesIO):
     name: str
 
 
-def open_packed(path, mode="r", buffering=-1, encoding=None, errors=None, newline=None, closefd=True, opener=None):
+def open_packed(
+    path: str,
+    mode: str = "r",
+    buffering: int = -1,
+    encoding: str | None = None,
+    errors: str | None = None,
+    newline: str | None = None,
+    closefd: bool = True,
+    opener: object = None,
+) -> IO[Any]:
     if set(mode) & set("wax+"):
         raise PermissionError(f"{path} is part of the plugin and cannot be changed; write below /tmp")
     content = PackedFile(content_of(path))
@@ -153,7 +166,7 @@ def open_packed(path, mode="r", buffering=-1, encoding=None, errors=None, newlin
     return file if "b" in mode else io.TextIOWrapper(file, encoding, errors, newline)
 
 
-def status(path: str, **_options) -> os.stat_result:
+def status(path: str, **_options: object) -> os.stat_result:
     mode, size = (stat.S_IFDIR | 0o555, 0) if path in directories else (stat.S_IFREG | 0o444, files[path][0])
     return os.stat_result((mode, hash(path), 0, 1, 0, 0, size, MODIFIED, MODIFIED, MODIFIED))
 
@@ -167,47 +180,47 @@ def names_in(path: str) -> list[str]:
 class Entries:
     """What `os.scandir` returns for a packed directory."""
 
-    def __init__(self, path):
+    def __init__(self, path: str) -> None:
         self.entries = iter([Entry(path, name) for name in names_in(path)])
 
-    def __iter__(self):
+    def __iter__(self) -> Self:
         return self
 
-    def __next__(self):
+    def __next__(self) -> "Entry":
         return next(self.entries)
 
-    def __enter__(self):
+    def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_exception):
+    def __exit__(self, *_exception: object) -> None:
         self.close()
 
-    def close(self):
+    def close(self) -> None:
         self.entries = iter([])
 
 
 class Entry:
     """An `os.DirEntry` of a packed directory."""
 
-    def __init__(self, directory, name):
+    def __init__(self, directory: str, name: str) -> None:
         self.name, self.path = name, f"{directory}/{name}"
 
-    def __fspath__(self):
+    def __fspath__(self) -> str:
         return self.path
 
-    def is_dir(self, **_options):
+    def is_dir(self, **_options: object) -> bool:
         return self.path in directories
 
-    def is_file(self, **_options):
+    def is_file(self, **_options: object) -> bool:
         return self.path in files
 
-    def is_symlink(self):
+    def is_symlink(self) -> bool:
         return False
 
-    def is_junction(self):
+    def is_junction(self) -> bool:
         return False
 
-    def stat(self, **_options):
+    def stat(self, **_options: object) -> os.stat_result:
         return status(self.path)
 
 
@@ -233,7 +246,7 @@ def why_missing(error: BaseException, native: dict[str, str]) -> str | None:
     if not isinstance(error, ImportError) or not error.name:
         return None
     # `from lxml import etree` fails with the name of `lxml`.
-    for module in (error.name, f"{error.name}.{error.name_from}"):
+    for module in (error.name, f"{error.name}.{getattr(error, 'name_from', None)}"):
         if module in native:
             return (
                 f"The package {native[module]} needs its native code ({module}), which cannot run in WebAssembly. "

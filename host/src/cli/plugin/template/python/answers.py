@@ -1,12 +1,15 @@
 """Reads the partner's answers. Each line is `FILE|ROW|RESULT|REASON`, and the last one is `END`."""
 
+from collections.abc import Iterator
+
 from componentize_py_types import Err
 from wit_world.imports import findings, input
 from wit_world.imports.findings import Escaping, FileKind, Finding, Meaning, Span, Subject_Row, Verdict
-from wit_world.imports.types import Failure_Other
+from wit_world.imports.settings import Declaration
+from wit_world.imports.types import Failure_Other, Setting
 
 
-def lines():
+def lines() -> Iterator[tuple[int, bytes]]:
     """Yields each line with its offset. Only a chunk of the file is in memory."""
     at, rest = 0, b""
     while chunk := input.read(at + len(rest), 1 << 18):
@@ -18,14 +21,14 @@ def lines():
 
 
 class WitWorld:
-    def declare(self):
+    def declare(self) -> list[Declaration]:
         return []
 
-    def meanings(self, settings):
+    def meanings(self, settings: list[Setting]) -> list[Meaning]:
         return [Meaning("OK", Verdict.ACCEPTED), Meaning("NO", Verdict.REFUSED)]
 
-    def read_answer(self, name, settings):
-        found = []
+    def read_answer(self, name: str, settings: list[Setting]) -> FileKind:
+        found: list[Finding] = []
         for number, (at, line) in enumerate(lines(), 1):
             if line.strip() == b"END":
                 findings.report(found)

@@ -5,20 +5,21 @@ import re
 from componentize_py_types import Err
 from wit_world import Built
 from wit_world.imports import source
+from wit_world.imports.output import File
 from wit_world.imports.settings import Declaration, Kind_Text
 from wit_world.imports.source import Value_Boolean, Value_Null
-from wit_world.imports.types import Failure_Other
+from wit_world.imports.types import Failure_Other, Job
 
 
 class WitWorld:
-    def declare(self):
+    def declare(self) -> list[Declaration]:
         return [Declaration("sender", Kind_Text(), required=True)]
 
-    def check(self, job):
+    def check(self, job: Job) -> None:
         """Called when the bundle is loaded. Raise `Err` to refuse the settings."""
 
-    def build(self, job, output):
-        def line(*fields):
+    def build(self, job: Job, output: File) -> Built:
+        def line(*fields: object) -> None:
             output.write(("|".join(re.sub("[|\r\n]", " ", str(field)) for field in fields) + "\n").encode())
 
         settings = {setting.name: setting.value for setting in job.settings}
