@@ -3716,8 +3716,8 @@ BEGIN
     ELSIF part.tied_by = 'rows' AND part.refusals > 0 AND EXISTS (
         SELECT FROM public.answer_rows AS said
         WHERE said.part_id = part.id AND said.result <> 'accepted' AND said.result = 'refused'
-          AND (SELECT bool_and(earlier.job_id <> job.id) FROM public.answer_rows AS before JOIN public.answer_parts AS earlier ON earlier.id = before.part_id
-               WHERE before.row_digest = said.row_digest AND before.result = 'refused' AND earlier.answer_id <> answer.id)) THEN
+          AND (SELECT bool_and(earlier.job_id <> job.id) FROM public.findings_about(said.row_digest) AS before JOIN public.answer_parts AS earlier ON earlier.id = before.part_id
+               WHERE before.result = 'refused' AND earlier.answer_id <> answer.id)) THEN
         RETURN 'repeated';
     ELSIF (is_shared OR part.tied_by = 'rows') AND public.was_lost_since(job.publish_intended_at) THEN
         RETURN 'after_loss';
@@ -3993,6 +3993,24 @@ BEGIN
     WHERE destinations.tenant_id = tenant AND run.job_id IS NULL AND run.period_end >= since AND run.period_end < before
       AND (wanted IS NULL OR run.destination_id = ANY (wanted));
 END $$;
+
+-- All findings about one row. OFFSET keeps the planner from scanning a whole part for each row, as it would before the
+-- table has statistics.
+CREATE FUNCTION public.findings_about(digest uuid) RETURNS SETOF public.answer_rows
+    LANGUAGE sql STABLE
+    BEGIN ATOMIC
+ SELECT answer_rows.part_id,
+     answer_rows.number,
+     answer_rows.is_group,
+     answer_rows.row_digest,
+     answer_rows.result,
+     answer_rows.code,
+     answer_rows.words,
+     answer_rows.reason
+    FROM public.answer_rows
+   WHERE (answer_rows.row_digest = findings_about.digest)
+  OFFSET 0;
+END;
 
 -- Adds the outcome to a request's entry, once. No login can change an entry otherwise.
 CREATE FUNCTION public.finish_audit(entry bigint, result text) RETURNS boolean
@@ -4998,8 +5016,8 @@ BEGIN
         FROM public.row_batches AS batch, public.carriers_of(batch) AS one WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM entry))),
     carried AS (
         SELECT DISTINCT entry.key, carrier.job, EXISTS (
-                   SELECT FROM public.answer_rows AS said JOIN public.answer_parts AS part ON part.id = said.part_id
-                   WHERE said.row_digest = entry.key AND said.result = 'refused' AND part.job_id = carrier.job) AS was_refused
+                   SELECT FROM public.findings_about(entry.key) AS said JOIN public.answer_parts AS part ON part.id = said.part_id
+                   WHERE said.result = 'refused' AND part.job_id = carrier.job) AS was_refused
         FROM entry JOIN carrier ON carrier.batch_id = entry.batch_id AND entry.position <@ carrier.positions)
     SELECT key, coalesce(array_agg(job ORDER BY job) FILTER (WHERE NOT was_refused), array_agg(job ORDER BY job)) FROM carried GROUP BY key;
 END $$;
@@ -6277,9 +6295,9 @@ CREATE FUNCTION public.row_verdicts(job uuid) RETURNS TABLE(row_digest uuid, is_
              doubted.listed_at,
              doubted.refused_at,
              ( SELECT max(tied.listed_at) AS max
-                    FROM (public.answer_rows said
+                    FROM (public.findings_about(doubted.row_digest) said(part_id, number, is_group, row_digest, result, code, words, reason)
                       JOIN public.parts_of_job(row_verdicts.job) tied(part, answer_id, listed_at, accepts_unnamed_rows) ON ((said.part_id = (tied.part).id)))
-                   WHERE ((said.row_digest = doubted.row_digest) AND (said.result = 'accepted'::text))) AS accepted_at
+                   WHERE (said.result = 'accepted'::text)) AS accepted_at
             FROM doubted
          )
   SELECT weighed.row_digest,
@@ -7078,8 +7096,8 @@ DECLARE
 BEGIN
     SELECT said.result, said.code, said.reason, min(tied.listed_at) FILTER (WHERE said.result = 'refused') OVER () AS refused_at,
            max(tied.listed_at) FILTER (WHERE said.result = 'accepted') OVER () AS accepted_at INTO named
-    FROM answer_rows AS said JOIN parts_of_job(of_job) AS tied ON said.part_id = (tied.part).id
-    WHERE said.row_digest = digest AND NOT said.is_group ORDER BY severity(said.result) DESC, tied.listed_at DESC LIMIT 1;
+    FROM findings_about(digest) AS said JOIN parts_of_job(of_job) AS tied ON said.part_id = (tied.part).id
+    WHERE NOT said.is_group ORDER BY severity(said.result) DESC, tied.listed_at DESC LIMIT 1;
     is_disputed := coalesce(standing.is_disputed OR (named.result = 'refused' AND named.accepted_at >= named.refused_at), false);
     IF named.result IS DISTINCT FROM 'refused' AND (standing.result = 'refused' OR standing.is_disputed) THEN
         SELECT 'refused', (part).file_code, (part).file_reason INTO result, code, reason
@@ -7214,8 +7232,8 @@ BEGIN
       AND entry.batch_id = carried.batch_id AND entry.position <@ carried.positions
       -- A person who releases a row after its acceptance knows of it.
       AND (SELECT built_at FROM public.row_batches WHERE id = entry.released_by)
-          < (SELECT max(answer.read_at) FROM public.answer_rows AS said JOIN public.answer_parts AS part ON part.id = said.part_id
-             JOIN public.answers AS answer ON answer.id = part.answer_id WHERE said.row_digest = entry.key AND said.result = 'accepted' AND part.job_id = job.id)
+          < (SELECT max(answer.read_at) FROM public.findings_about(entry.key) AS said JOIN public.answer_parts AS part ON part.id = said.part_id
+             JOIN public.answers AS answer ON answer.id = part.answer_id WHERE said.result = 'accepted' AND part.job_id = job.id)
       AND NOT EXISTS (SELECT FROM public.entries_of_row(entry.key) AS other WHERE other.is_current OR other.batch_id > entry.batch_id);
 END $$;
 REVOKE ALL ON FUNCTION withdraw_releases(job export_jobs) FROM PUBLIC;

@@ -261,6 +261,11 @@ COMMENT ON COLUMN job_answers.answered_at IS 'When that answer was seen.';
 COMMENT ON COLUMN job_answers.raised_at IS 'When the result last changed, or more was refused or disputed.';
 COMMENT ON COLUMN job_answers.needs_look IS 'No look has been requested since the result changed.';
 
+CREATE FUNCTION findings_about(digest uuid) RETURNS SETOF answer_rows LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT * FROM public.answer_rows WHERE row_digest = digest OFFSET 0;
+END;
+COMMENT ON FUNCTION findings_about IS 'All findings about one row. OFFSET keeps the planner from scanning a whole part for each row, as it would before the table has statistics.';
+
 CREATE FUNCTION best_fits(answer answers, jobs uuid[]) RETURNS uuid[] LANGUAGE plpgsql STABLE AS $$
 DECLARE
     period_began timestamptz := answer.listed_at - make_interval(secs => (answer.rules ->> 'period_seconds')::float8);
@@ -318,8 +323,8 @@ BEGIN
         FROM public.row_batches AS batch, public.carriers_of(batch) AS one WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM entry))),
     carried AS (
         SELECT DISTINCT entry.key, carrier.job, EXISTS (
-                   SELECT FROM public.answer_rows AS said JOIN public.answer_parts AS part ON part.id = said.part_id
-                   WHERE said.row_digest = entry.key AND said.result = 'refused' AND part.job_id = carrier.job) AS was_refused
+                   SELECT FROM public.findings_about(entry.key) AS said JOIN public.answer_parts AS part ON part.id = said.part_id
+                   WHERE said.result = 'refused' AND part.job_id = carrier.job) AS was_refused
         FROM entry JOIN carrier ON carrier.batch_id = entry.batch_id AND entry.position <@ carrier.positions)
     SELECT key, coalesce(array_agg(job ORDER BY job) FILTER (WHERE NOT was_refused), array_agg(job ORDER BY job)) FROM carried GROUP BY key;
 END $$;
@@ -396,8 +401,8 @@ LANGUAGE sql STABLE BEGIN ATOMIC
         FROM public.parts_of_job(job) AS tied JOIN public.answer_rows AS said ON said.part_id = (tied.part).id AND said.result <> 'accepted'
         ORDER BY said.row_digest, said.result = 'refused' DESC, tied.listed_at DESC, said.number),
     weighed AS (
-        SELECT doubted.*, (SELECT max(tied.listed_at) FROM public.answer_rows AS said JOIN public.parts_of_job(job) AS tied ON said.part_id = (tied.part).id
-                           WHERE said.row_digest = doubted.row_digest AND said.result = 'accepted') AS accepted_at
+        SELECT doubted.*, (SELECT max(tied.listed_at) FROM public.findings_about(doubted.row_digest) AS said
+                           JOIN public.parts_of_job(job) AS tied ON said.part_id = (tied.part).id WHERE said.result = 'accepted') AS accepted_at
         FROM doubted)
     SELECT weighed.row_digest, weighed.is_group, weighed.result, coalesce(weighed.accepted_at >= weighed.refused_at, false), weighed.part_id, weighed.number
     FROM weighed
@@ -439,8 +444,8 @@ BEGIN
       AND entry.batch_id = carried.batch_id AND entry.position <@ carried.positions
       -- A person who releases a row after its acceptance knows of it.
       AND (SELECT built_at FROM public.row_batches WHERE id = entry.released_by)
-          < (SELECT max(answer.read_at) FROM public.answer_rows AS said JOIN public.answer_parts AS part ON part.id = said.part_id
-             JOIN public.answers AS answer ON answer.id = part.answer_id WHERE said.row_digest = entry.key AND said.result = 'accepted' AND part.job_id = job.id)
+          < (SELECT max(answer.read_at) FROM public.findings_about(entry.key) AS said JOIN public.answer_parts AS part ON part.id = said.part_id
+             JOIN public.answers AS answer ON answer.id = part.answer_id WHERE said.result = 'accepted' AND part.job_id = job.id)
       AND NOT EXISTS (SELECT FROM public.entries_of_row(entry.key) AS other WHERE other.is_current OR other.batch_id > entry.batch_id);
 END $$;
 COMMENT ON FUNCTION withdraw_releases IS 'Withholds the refused rows again that the partner has accepted since their release, unless a build has taken them.';
@@ -589,8 +594,8 @@ BEGIN
     ELSIF part.tied_by = 'rows' AND part.refusals > 0 AND EXISTS (
         SELECT FROM public.answer_rows AS said
         WHERE said.part_id = part.id AND said.result <> 'accepted' AND said.result = 'refused'
-          AND (SELECT bool_and(earlier.job_id <> job.id) FROM public.answer_rows AS before JOIN public.answer_parts AS earlier ON earlier.id = before.part_id
-               WHERE before.row_digest = said.row_digest AND before.result = 'refused' AND earlier.answer_id <> answer.id)) THEN
+          AND (SELECT bool_and(earlier.job_id <> job.id) FROM public.findings_about(said.row_digest) AS before JOIN public.answer_parts AS earlier ON earlier.id = before.part_id
+               WHERE before.result = 'refused' AND earlier.answer_id <> answer.id)) THEN
         RETURN 'repeated';
     ELSIF (is_shared OR part.tied_by = 'rows') AND public.was_lost_since(job.publish_intended_at) THEN
         RETURN 'after_loss';

@@ -200,8 +200,8 @@ DECLARE
 BEGIN
     SELECT said.result, said.code, said.reason, min(tied.listed_at) FILTER (WHERE said.result = 'refused') OVER () AS refused_at,
            max(tied.listed_at) FILTER (WHERE said.result = 'accepted') OVER () AS accepted_at INTO named
-    FROM answer_rows AS said JOIN parts_of_job(of_job) AS tied ON said.part_id = (tied.part).id
-    WHERE said.row_digest = digest AND NOT said.is_group ORDER BY severity(said.result) DESC, tied.listed_at DESC LIMIT 1;
+    FROM findings_about(digest) AS said JOIN parts_of_job(of_job) AS tied ON said.part_id = (tied.part).id
+    WHERE NOT said.is_group ORDER BY severity(said.result) DESC, tied.listed_at DESC LIMIT 1;
     is_disputed := coalesce(standing.is_disputed OR (named.result = 'refused' AND named.accepted_at >= named.refused_at), false);
     IF named.result IS DISTINCT FROM 'refused' AND (standing.result = 'refused' OR standing.is_disputed) THEN
         SELECT 'refused', (part).file_code, (part).file_reason INTO result, code, reason
