@@ -10,6 +10,7 @@
 #   tests/setup.sh downloads  all that CI downloads, and the plugins in JavaScript and Python; it needs micromamba
 #   tests/setup.sh cargo-deny prints where cargo-deny is; it needs micromamba, unless cargo-deny is on the PATH
 #   tests/setup.sh newest     prints where the newest PostgreSQL is, for TEST_POSTGRES; it needs micromamba
+#   tests/setup.sh mysql      prints where MySQL is, for TEST_MYSQL; it needs micromamba
 #   tests/setup.sh services   starts the tests' PostgreSQL, if it does not run
 #   tests/setup.sh stop       stops it
 #   tests/setup.sh clean      stops it and removes its data
@@ -35,6 +36,7 @@ postgres_programs() {
 packages() {
     local missing=()
     { [ -n "$(postgres_programs)" ] && command -v psql >/dev/null; } || missing+=(postgresql postgresql-client)
+    { [ -x /usr/sbin/mariadbd ] && command -v mariadb >/dev/null; } || missing+=(mariadb-server-core mariadb-client-core)
     [ -x /usr/sbin/sshd ] || missing+=(openssh-server)
     { command -v sftp && command -v ssh-keygen; } >/dev/null || missing+=(openssh-client)
     # What partners read encrypted files and archives with.
@@ -336,9 +338,10 @@ case "${1:-all}" in
     downloads) downloads ;;
     cargo-deny) cargo_deny ;;
     newest) newest_postgres ;;
+    mysql) conda_package mysql 9.6 ;;
     services) start_services ;;
     stop) stop_services ;;
     clean) clean_services ;;
     schema) schema ;;
-    *) fail "unknown: $1 (packages, plugins, servers, tools, bench, downloads, cargo-deny, newest, seaweedfs, services, stop, clean, schema, or nothing for all set-up)" ;;
+    *) fail "unknown: $1 (packages, plugins, servers, tools, bench, downloads, cargo-deny, newest, mysql, seaweedfs, services, stop, clean, schema, or nothing for all set-up)" ;;
 esac

@@ -11,6 +11,7 @@ use uuid::Uuid;
 use waybill_bundle::Manifest;
 use waybill_plugin::{Destination, examine};
 use waybill_remote::sftp::KeyPair;
+use waybill_source::Dialect;
 
 use super::access::Entries;
 use super::contract::Answers;
@@ -146,6 +147,7 @@ impl Draft {
         entry.extend(self.endpoint.clone());
         let query = self.query.as_ref().map(|query| {
             let mut entries = vec![query.database.clone(), ("sql", query.sql.as_str().into())];
+            entries.extend((query.dialect != Dialect::default()).then(|| ("dialect", query.dialect.name().into())));
             entries.extend(query.all_rows.then(|| ("all_rows", true.into())));
             if let Some((row_key, send)) = query.keyed.clone() {
                 entries.extend([("row_key", row_key.into()), ("send", send.into())]);

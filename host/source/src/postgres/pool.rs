@@ -7,9 +7,10 @@ use tokio::time::Instant;
 use tokio_postgres::Client;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{SourceError, failure};
+use super::failure;
+use crate::SourceError;
+use crate::driver::CONNECT_WITHIN;
 
-const CONNECT_WITHIN: Duration = Duration::from_secs(15);
 /// How long after its login a connection may be reused. It is short, so that the tenant's database has no idle
 /// connections between exports, and a changed password or setting soon takes effect.
 const KEPT_FOR: Duration = Duration::from_secs(10);

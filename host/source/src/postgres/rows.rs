@@ -1,112 +1,34 @@
-//! Streams a query's rows from PostgreSQL in batches.
-//!
-//! One task fills a short queue. It waits for the consumer, and ends when the consumer is dropped.
-//!
-//! At most three batches of a query are in memory: one being filled, one queued and one being consumed. A batch is
-//! closed at 96 KiB and a row has at most 16 MiB, so the worst case is 96 MiB (with bytes in hex). The row that has
-//! just arrived comes on top of that, because its size can be checked only after it is received.
+//! Runs a query on PostgreSQL, and packs its rows into batches.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
-use tokio::sync::mpsc;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Row, Statement};
 
 use super::failure::{broken_off, unprepared};
-use super::query::BoundQuery;
 use super::snapshot::Transaction;
 use super::value::{Decoder, Raw};
-use super::{Column, Rows, SourceError, Value};
-use crate::Batch;
+use crate::query::BoundQuery;
+use crate::stream::{BATCH_BYTES, BatchSender, ROW_BYTES, StreamedRows, send_last, take_full};
+use crate::{Batch, Column, SourceError, Value};
 
-/// Bytes of values at which a batch is closed.
-const BATCH_BYTES: usize = 96 << 10;
 const GATHER_WITHIN: std::time::Duration = std::time::Duration::from_millis(20);
-/// The size limit of one row, as the database sends it.
-const ROW_BYTES: usize = 16 << 20;
-const QUEUED_BATCHES: usize = 1;
-
-pub(super) struct PostgresRows {
-    columns: Vec<Column>,
-    decoders: Vec<Decoder>,
-    query: String,
-    /// Ends with an empty batch. Closing without one is an error, so that a dead task cannot cause a short file.
-    batches: mpsc::Receiver<Result<Batch, SourceError>>,
-    ended: bool,
-    handed_over: u64,
-    /// Rows of the batch that was handed over only in part.
-    rest: std::vec::IntoIter<Vec<Value>>,
-    reader: tokio::task::JoinHandle<()>,
-}
-
-impl Drop for PostgresRows {
-    fn drop(&mut self) {
-        self.reader.abort();
-    }
-}
-
-impl Rows for PostgresRows {
-    fn columns(&self) -> &[Column] {
-        &self.columns
-    }
-
-    fn exact_type(&self, column: usize) -> Option<&'static str> {
-        self.decoders.get(column).map(|decoder| match decoder {
-            Decoder::Numeric => "decimal",
-            Decoder::Date => "date",
-            _ => "string",
-        })
-    }
-
-    fn next(&mut self, most: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>> {
-        Box::pin(async move {
-            if self.rest.len() == 0 {
-                self.rest = self.next_batch().await?.rows(self.columns.len()).into_iter();
-            }
-            Ok(self.rest.by_ref().take(most.max(1) as usize).collect())
-        })
-    }
-
-    fn next_batch(&mut self) -> BoxFuture<'_, Result<Batch, SourceError>> {
-        Box::pin(async move {
-            if self.rest.len() > 0 || self.ended {
-                return Ok(Batch::of(std::mem::take(&mut self.rest).as_slice()));
-            }
-            let Some(batch) = self.batches.recv().await.transpose()? else {
-                let why = "the connection ended early".to_owned();
-                return Err(SourceError::Lost { query: self.query.clone(), row: self.handed_over, why });
-            };
-            self.ended = batch.cells.is_empty();
-            self.handed_over += (batch.cells.len() / self.columns.len().max(1)) as u64;
-            Ok(batch)
-        })
-    }
-}
 
 /// Describes the result, and starts to read.
 pub(super) async fn open(
     query: &str,
     transaction: Arc<Transaction>,
     bound: BoundQuery,
-) -> Result<PostgresRows, SourceError> {
-    let (statement, query) = (prepare(query, &transaction, &bound).await?, query.to_owned());
-    let (columns, decoders) = described(&query, &statement)?;
-    let (sender, batches) = mpsc::channel(QUEUED_BATCHES);
-    let reader = tokio::spawn(read(query.clone(), transaction, statement, bound.values, decoders.clone(), sender));
-    Ok(PostgresRows {
-        columns,
-        decoders,
-        query,
-        batches,
-        ended: false,
-        handed_over: 0,
-        rest: Vec::new().into_iter(),
-        reader,
-    })
+) -> Result<StreamedRows, SourceError> {
+    let statement = prepare(query, &transaction, &bound).await?;
+    let (columns, decoders) = described(query, &statement)?;
+    let exact_types = decoders.iter().copied().map(Decoder::exact_type).collect();
+    Ok(StreamedRows::start(query, columns, exact_types, |batches| {
+        read(query.to_owned(), transaction, statement, bound.values, decoders, batches)
+    }))
 }
 
 /// Describes the result. The query is not run.
@@ -158,7 +80,7 @@ async fn read(
     statement: Statement,
     values: Vec<String>,
     decoders: Vec<Decoder>,
-    batches: mpsc::Sender<Result<Batch, SourceError>>,
+    batches: BatchSender,
 ) {
     let mut done: u64 = 0;
     let started = transaction.client().query_raw(&statement, values).await;
@@ -182,12 +104,7 @@ async fn read(
         };
         if read.is_err() || next.is_none() || batch.bytes() >= BATCH_BYTES {
             let failed = read.is_err();
-            // The extra capacity is for the row that crosses the limit.
-            let fresh = Batch {
-                text: String::with_capacity(BATCH_BYTES + BATCH_BYTES / 8),
-                cells: Vec::with_capacity(batch.cells.len() * 2),
-            };
-            if batches.send(read.map(|()| std::mem::replace(&mut batch, fresh))).await.is_err() || failed {
+            if batches.send(read.map(|()| take_full(&mut batch))).await.is_err() || failed {
                 return;
             }
         }
@@ -196,11 +113,7 @@ async fn read(
     drop((rows, statement));
     transaction.idle.store(true, Ordering::SeqCst);
     drop(transaction);
-    // Sending fails only if the consumer has gone, which is not an error.
-    if !batch.cells.is_empty() {
-        let _ = batches.send(Ok(batch)).await;
-    }
-    let _ = batches.send(Ok(Batch::default())).await;
+    send_last(&batches, batch).await;
 }
 
 fn read_row(query: &str, number: u64, row: &Row, decoders: &[Decoder], batch: &mut Batch) -> Result<(), SourceError> {

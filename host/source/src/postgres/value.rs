@@ -1,12 +1,12 @@
 //! Converts PostgreSQL's binary values for plugins. A column of an unsupported type is refused before any row is read.
 
-use time::format_description::well_known::Rfc3339;
 use time::macros::datetime;
-use time::{Duration, PrimitiveDateTime, Time, UtcOffset};
+use time::{Duration, PrimitiveDateTime, UtcOffset};
 use tokio_postgres::types::{FromSql, Kind, Type};
 
-use super::Value;
+use crate::Value;
 use crate::batch::{Batch, Case};
+use crate::notation::{clock, date, instant, padded, widened};
 
 /// How a column's values are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,6 +75,15 @@ impl Decoder {
         }
     }
 
+    /// See [`crate::Rows::exact_type`].
+    pub fn exact_type(self) -> &'static str {
+        match self {
+            Self::Numeric => "decimal",
+            Self::Date => "date",
+            _ => "string",
+        }
+    }
+
     pub fn read(self, raw: &[u8], batch: &mut Batch) -> Result<(), String> {
         match self {
             Self::Boolean => batch.push(&Value::Boolean(fixed(raw)? != [0])),
@@ -82,9 +91,7 @@ impl Decoder {
             Self::Int4 => batch.push(&Value::Integer(i32::from_be_bytes(fixed(raw)?).into())),
             Self::Int8 => batch.push(&Value::Integer(i64::from_be_bytes(fixed(raw)?))),
             Self::Oid => batch.push(&Value::Integer(u32::from_be_bytes(fixed(raw)?).into())),
-            // Converting through text avoids the extra digits that widening the bits would add.
-            Self::Float4 => batch
-                .push(&Value::Float(f32::from_be_bytes(fixed(raw)?).to_string().parse().map_err(|_| UNKNOWN_FORMAT)?)),
+            Self::Float4 => batch.push(&Value::Float(widened(f32::from_be_bytes(fixed(raw)?)))),
             Self::Float8 => batch.push(&Value::Float(f64::from_be_bytes(fixed(raw)?))),
             Self::Numeric => {
                 numeric(raw, &mut batch.text)?;
@@ -112,12 +119,6 @@ impl Decoder {
     }
 }
 
-const TIME: &[time::format_description::BorrowedFormatItem<'_>] =
-    time::macros::format_description!("[hour]:[minute]:[second].[subsecond digits:6]");
-/// RFC 3339 without an offset.
-const TIMESTAMP: &[time::format_description::BorrowedFormatItem<'_>] =
-    time::macros::format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:6]");
-
 const UNKNOWN_FORMAT: &str = "this version does not know its format";
 
 /// A value's bytes as the database sent them.
@@ -137,20 +138,8 @@ pub(super) fn type_name(of: &Type) -> String {
     if let Kind::Array(item) = of.kind() { type_name(item) + "[]" } else { of.name().to_uppercase() }
 }
 
-/// Normalises a timestamp from test rows to the notation that a real query gives.
-pub(super) fn timestamp_as_read(text: &str) -> Option<String> {
-    match time::OffsetDateTime::parse(text, &Rfc3339) {
-        Ok(zoned) => Some(zoned.checked_to_offset(UtcOffset::UTC)?.format(TIMESTAMP).ok()? + "Z"),
-        Err(_) => time::OffsetDateTime::parse(&format!("{text}Z"), &Rfc3339).ok()?.format(TIMESTAMP).ok(),
-    }
-}
-
 fn fixed<const N: usize>(raw: &[u8]) -> Result<[u8; N], &'static str> {
     raw.try_into().map_err(|_| UNKNOWN_FORMAT)
-}
-
-fn written(result: Result<String, time::error::Format>) -> Result<String, String> {
-    result.map_err(|error| error.to_string())
 }
 
 /// Where PostgreSQL counts its dates and times from.
@@ -163,40 +152,6 @@ fn moment(since_epoch: Duration) -> Result<PrimitiveDateTime, String> {
         "infinity and dates outside the years 0 to 9999 are not supported; cast the column to text in the query"
             .to_owned()
     })
-}
-
-fn date(at: PrimitiveDateTime, text: &mut String) {
-    let (year, month, day) = at.to_calendar_date();
-    padded::<4>("", year.unsigned_abs(), text);
-    padded::<2>("-", u8::from(month).into(), text);
-    padded::<2>("-", day.into(), text);
-}
-
-fn instant(at: PrimitiveDateTime, text: &mut String) {
-    date(at, text);
-    padded::<2>("T", at.hour().into(), text);
-    padded::<2>(":", at.minute().into(), text);
-    padded::<2>(":", at.second().into(), text);
-    padded::<6>(".", at.microsecond(), text);
-}
-
-/// Several times faster than `write!`, which matters with millions of values.
-#[inline]
-fn padded<const WIDTH: u32>(before: &str, number: u32, text: &mut String) {
-    text.push_str(before);
-    for place in (0..WIDTH).rev() {
-        text.push(char::from(b'0' + (number / 10_u32.pow(place) % 10) as u8));
-    }
-}
-
-/// Formats a time of day. PostgreSQL allows 24:00:00, which differs from 00:00:00.
-fn clock(microseconds: i64) -> Result<String, String> {
-    const DAY: i64 = 86_400_000_000;
-    match microseconds {
-        DAY => Ok("24:00:00.000000".to_owned()),
-        0..DAY => written((Time::MIDNIGHT + Duration::microseconds(microseconds)).format(TIME)),
-        _ => Err("it is not a time of day".to_owned()),
-    }
 }
 
 /// Formats a `timetz`: eight bytes of time, then four bytes of seconds west of Greenwich.

@@ -4,7 +4,6 @@
 //! gets a second connection, which imports the snapshot. Every setting is local to its transaction, so a pooler's next
 //! client inherits nothing.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -12,27 +11,22 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
+use super::failure;
 use super::pool::{Connection, Pool};
-use super::{Database, SourceError, failure};
+use crate::SourceError;
+use crate::driver::Settings;
 
-/// Added to the database's timeout, so that the caller's timeout, which has the better message, fires first.
-const TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 /// The timeout for a trivial statement on a connection that may have died unnoticed.
 const QUICK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How a destination's queries are run.
-#[derive(Clone, Default)]
-pub(super) struct Sessions {
-    pub pool: Pool,
-    pub time_zone: Option<String>,
-    pub within: Option<Duration>,
-    /// No second connection will need the snapshot, so the database need not write it to a file.
-    pub one_query: bool,
+/// The transactions that share one snapshot.
+pub(super) struct Transactions {
+    pool: Pool,
+    url: String,
+    settings: Settings,
+    /// The first transaction, whose snapshot the others import.
+    first: Mutex<Option<Arc<Transaction>>>,
 }
-
-/// For each address, the first transaction, whose snapshot the others share.
-#[derive(Default)]
-pub(super) struct Snapshots(Mutex<HashMap<String, Arc<Transaction>>>);
 
 pub(super) struct Transaction {
     connection: Arc<Connection>,
@@ -47,25 +41,23 @@ pub(super) struct Transaction {
     pub reusable: AtomicBool,
 }
 
-impl Snapshots {
+impl Transactions {
+    pub fn new(pool: Pool, url: String, settings: Settings) -> Self {
+        Self { pool, url, settings, first: Mutex::default() }
+    }
+
     /// Returns a transaction for one query. The query must set `idle` when it has succeeded.
-    pub async fn transaction(
-        &self,
-        sessions: &Sessions,
-        query: &str,
-        database: &Database,
-    ) -> Result<Arc<Transaction>, SourceError> {
-        let (url, mut all) = (url(query, database)?, self.0.lock().await);
-        match all.get(&url) {
+    pub async fn for_query(&self, query: &str) -> Result<Arc<Transaction>, SourceError> {
+        let mut first = self.first.lock().await;
+        match first.as_ref() {
             Some(first) if first.idle.swap(false, Ordering::SeqCst) => Ok(Arc::clone(first)),
-            Some(first) => sessions.begin(query, url, Some(&first.snapshot)).await,
-            None => Ok(Arc::clone(all.entry(url.clone()).or_insert(sessions.begin(query, url, None).await?))),
+            Some(first) => self.begin(query, Some(&first.snapshot)).await,
+            None => Ok(Arc::clone(first.insert(self.begin(query, None).await?))),
         }
     }
-}
 
-impl Sessions {
-    async fn begin(&self, query: &str, url: String, snapshot: Option<&str>) -> Result<Arc<Transaction>, SourceError> {
+    async fn begin(&self, query: &str, snapshot: Option<&str>) -> Result<Arc<Transaction>, SourceError> {
+        let url = self.url.clone();
         let statements = self.statements(snapshot);
         let (connection, answers) = if let Some(kept) = self.pool.take(&url)
             && let Ok(Ok(answers)) = tokio::time::timeout(QUICK_TIMEOUT, kept.client.simple_query(&statements)).await
@@ -106,12 +98,12 @@ impl Sessions {
                 time.as_millis()
             )
         };
-        let export = if self.one_query { "''" } else { "pg_export_snapshot()" };
+        let export = if self.settings.one_query { "''" } else { "pg_export_snapshot()" };
         let statements = [
             Some("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY".to_owned()),
             snapshot.map(|id| format!("SET TRANSACTION SNAPSHOT {}", literal(id))),
-            self.time_zone.as_deref().map(|zone| format!("SET LOCAL timezone = {}", literal(zone))),
-            self.within.map(|within| at_most("statement_timeout", within + TIMEOUT_MARGIN)),
+            self.settings.time_zone.as_deref().map(|zone| format!("SET LOCAL timezone = {}", literal(zone))),
+            self.settings.time_limit().map(|limit| at_most("statement_timeout", limit)),
             // Without this, a server that is still computing would not notice that the client has gone.
             Some(at_most("client_connection_check_interval", Duration::from_secs(2)) + " AND version() LIKE '%linux%'"),
             // A `SQL_ASCII` database would fail at the first text that is not UTF-8.
@@ -148,36 +140,5 @@ impl Drop for Transaction {
                 }
             });
         }
-    }
-}
-
-fn url(query: &str, database: &Database) -> Result<String, SourceError> {
-    let url = match database {
-        Database::Url(url) => Ok(url.clone()),
-        Database::UrlFile(path) => std::fs::File::open(path)
-            .and_then(waybill_rules::text::bounded)
-            .and_then(waybill_rules::text::from_file)
-            .map_err(|error| format!("the file {} cannot be read: {error}", path.display())),
-        #[expect(clippy::disallowed_methods, reason = "the operator names the variable, so config cannot know it")]
-        Database::UrlEnv(name) => std::env::var(name)
-            .map_err(|_| format!("the environment variable {name} is not set; set it for the service")),
-    };
-    url.map(|url| url.trim().to_owned()).map_err(|why| SourceError::Address { query: query.to_owned(), why })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_url_file_has_at_most_1_mib() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let database = Database::UrlFile(file.path().to_owned());
-        std::fs::write(file.path(), "x".repeat(1_048_576)).unwrap();
-        assert!(url("rows", &database).is_ok());
-        std::fs::write(file.path(), "x".repeat(1_048_577)).unwrap();
-        assert!(
-            matches!(url("rows", &database), Err(SourceError::Address { why, .. }) if why.contains("more than 1 MiB"))
-        );
     }
 }

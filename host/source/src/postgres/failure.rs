@@ -1,11 +1,11 @@
-//! Classifies the errors of a tenant's database by whether the query, another attempt or a person can fix them.
+//! Classifies the errors of PostgreSQL by whether the query, another attempt or a person can fix them.
 
 use std::error::Error as _;
 
 use tokio_postgres::Error;
 use tokio_postgres::error::{DbError, ErrorPosition, SqlState};
 
-use super::SourceError;
+use crate::SourceError;
 
 /// Classifies a failure to connect. A refused login or certificate, or a missing database, needs a person.
 pub(super) fn unconnected(query: &str, at: String, error: &Error) -> SourceError {
