@@ -23,10 +23,10 @@ pub async fn probe(
 ) -> Result<(), (Remedy, String)> {
     let began = tokio::time::Instant::now();
     let destination = &served.destination;
-    match sessions.checkout_account(destination.id, &destination.account()).await {
+    match sessions.checkout(destination.id, &destination.account()).await {
         Ok(session) => {
             let written = write_scratch(&session, &served.bundle.manifest.names).await;
-            sessions.give_back(destination.id, &destination.endpoint, session).await;
+            sessions.give_back(destination.id, session).await;
             written.map_err(|error| {
                 let remedy = if error.needs_attention() { Remedy::Person } else { Remedy::Reachable };
                 (remedy, format!("the server does not take a scratch file: {error}"))

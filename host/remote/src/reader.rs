@@ -33,9 +33,9 @@ pub struct Reader {
 
 impl Reader {
     /// When `stop` fires, calls return [`RemoteError::Stopped`]. A request that was sent still runs to its end.
-    pub fn new(session: Session, names: Arc<Names>, stop: CancellationToken) -> Self {
+    pub fn new(session: impl Into<Session>, names: Arc<Names>, stop: CancellationToken) -> Self {
         Self {
-            session,
+            session: session.into(),
             names,
             stop,
             request_failed: Arc::default(),
@@ -56,7 +56,7 @@ impl Reader {
     #[must_use]
     pub fn with_observation(self, found: &Found) -> Self {
         // A recorded session expects the requests that it has recorded.
-        let is_recorded = matches!(self.session, Session::Recorded(_));
+        let is_recorded = self.session.capabilities().is_recorded;
         Self { final_name_known_free: Arc::new((*found == Found::Absent && !is_recorded).into()), ..self }
     }
 

@@ -21,7 +21,8 @@ use crate::error::{CreateError, RemoteError};
 use crate::gate::{Gate, GateCall, GateStep, Grant, PublishPermit};
 use crate::journal::{Fence, Journal};
 use crate::names::Names;
-use crate::session::{Session, UploadVisibility};
+use crate::session::Session;
+use crate::transport::new_file::UploadVisibility;
 
 /// The largest auxiliary file, as the plugin interface promises. Triggers and checksum files are small.
 const MAX_AUXILIARY_BYTES: usize = 64 * 1024;
@@ -424,7 +425,7 @@ impl Inner {
     }
 
     fn check_size(&self, bytes: u64) -> Result<(), RemoteError> {
-        match self.parts.session.largest_bytes().filter(|largest| bytes > *largest) {
+        match self.parts.session.capabilities().largest_bytes.filter(|largest| bytes > *largest) {
             Some(largest) => Err(RemoteError::too_large(bytes, largest)),
             None => Ok(()),
         }

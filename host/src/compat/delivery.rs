@@ -46,7 +46,7 @@ impl Worker {
             receiver: parts.receiver,
             poll: parts.poll,
             registry: parts.registry,
-            resources: parts.means,
+            resources: parts.means.into(),
             uploads: waybill_uploads::Uploads::default(),
             lease: parts.lease,
             renew_every: parts.renew_every,

@@ -7,8 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use waybill_bundle::{DESTINATIONS_FILE, MANIFEST_FILE};
 use waybill_plugin::Destination;
-use waybill_remote::sftp::{host_key_fingerprint, login_key_fingerprint};
-use waybill_remote::{Endpoint, SecretRef};
+use waybill_remote::{AccountKey, AccountKeyPurpose};
 use waybill_store::Timestamp;
 
 use crate::error::OperationError;
@@ -83,12 +82,8 @@ pub async fn setup(
     bundle: &Path,
     for_operator: bool,
 ) -> Result<DestinationSetup, OperationError> {
-    let (server, folder) = match &destination.endpoint {
-        Endpoint::Sftp(sftp) => (Some(format!("{}@{}:{}", sftp.user, sftp.host, sftp.port)), sftp.directory.clone()),
-        Endpoint::Directory(directory) => (None, directory.path.display().to_string()),
-        Endpoint::Objects(objects) => (Some(destination.endpoint.server()), format!("{}/", objects.prefix)),
-    };
-    let mut keys = ssh_keys(destination).await;
+    let account = destination.account();
+    let mut keys: Vec<_> = account.keys().await.into_iter().map(KeyFacts::from).collect();
     let own = destination.clone();
     keys.extend(tokio::task::spawn_blocking(move || zip_password(&own).into_iter().chain(openpgp_keys(&own))).await?);
     for key in keys.iter_mut().filter(|_| !for_operator) {
@@ -98,8 +93,8 @@ pub async fn setup(
     let bundle = std::path::absolute(bundle).unwrap_or_else(|_| bundle.to_owned());
     let file = |name: &str| if for_operator { bundle.join(name).display().to_string() } else { name.to_owned() };
     Ok(DestinationSetup {
-        server,
-        folder,
+        server: account.facts().address.clone(),
+        folder: account.facts().folder.clone(),
         file_name: match &destination.version().member_names {
             names if names.is_empty() || destination.zips() => {
                 destination.settings.iter().find(|(name, _)| name == "name").map(|(_, value)| value.clone())
@@ -113,48 +108,23 @@ pub async fn setup(
     })
 }
 
-async fn ssh_keys(destination: &Destination) -> Vec<KeyFacts> {
-    let (Endpoint::Sftp(endpoint), options) = (&destination.endpoint, &destination.access.ssh) else {
-        return Vec::new();
-    };
-    let pinned = endpoint.host_keys.iter().map(|line| KeyFacts::new(KeyPurpose::Host, host_key_fingerprint(line)));
-    let mut keys: Vec<_> = pinned.collect();
-    keys.extend(options.known_hosts.as_ref().map(|file| KeyFacts {
-        kept_in: Some(file.display().to_string()),
-        ..KeyFacts::new(KeyPurpose::KnownHosts, None)
-    }));
-    for (purpose, secret) in [
-        (KeyPurpose::Login, Some(&endpoint.secret)),
-        (KeyPurpose::NextLogin, options.next_key.as_ref()),
-        (KeyPurpose::Password, options.password.as_ref()),
-    ] {
-        let Some(secret) = secret else { continue };
-        let facts = if matches!(secret, SecretRef::KeyFile(_) | SecretRef::KeyEnv(_)) {
-            match login_key_fingerprint(secret, options).await {
-                Ok(fingerprint) => KeyFacts::new(purpose, Some(fingerprint)),
-                Err(error) => KeyFacts { problem: Some(error.to_string()), ..KeyFacts::new(purpose, None) },
-            }
-        } else {
-            KeyFacts::new(KeyPurpose::Password, None)
+impl From<AccountKey> for KeyFacts {
+    fn from(AccountKey { purpose, fingerprint, kept_in, problem }: AccountKey) -> Self {
+        let purpose = match purpose {
+            AccountKeyPurpose::Host => KeyPurpose::Host,
+            AccountKeyPurpose::KnownHosts => KeyPurpose::KnownHosts,
+            AccountKeyPurpose::Login => KeyPurpose::Login,
+            AccountKeyPurpose::NextLogin => KeyPurpose::NextLogin,
+            AccountKeyPurpose::Password => KeyPurpose::Password,
         };
-        keys.push(KeyFacts { kept_in: Some(place(secret)), ..facts });
-    }
-    keys
-}
-
-fn place(secret: &SecretRef) -> String {
-    match secret {
-        SecretRef::KeyFile(path) | SecretRef::PasswordFile(path) | SecretRef::StoreKeyFile(path) => {
-            path.display().to_string()
-        }
-        SecretRef::KeyEnv(name) | SecretRef::PasswordEnv(name) | SecretRef::StoreKeyEnv(name) => format!("${name}"),
+        Self { kept_in, problem, ..Self::new(purpose, fingerprint) }
     }
 }
 
 /// This blocks while it reads the password.
 fn zip_password(destination: &Destination) -> Option<KeyFacts> {
     Some(KeyFacts {
-        kept_in: Some(place(destination.zip_password.as_ref()?)),
+        kept_in: Some(destination.zip_password.as_ref()?.place()),
         problem: destination.archive().err().map(|error| error.why),
         ..KeyFacts::new(KeyPurpose::ZipPassword, None)
     })

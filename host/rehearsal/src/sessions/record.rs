@@ -179,7 +179,7 @@ async fn keep(
     report: &mut SessionReport,
 ) -> Result<(), RehearsalError> {
     let unwritable = |error: serde_json::Error| RehearsalError::Unwritable { why: error.to_string() };
-    let text = session.to_text(ids, &entry.account.endpoint).map_err(unwritable)?;
+    let text = session.to_text(ids, &entry.account).map_err(unwritable)?;
     let read = Session::read(&session.name, &text).map_err(RehearsalError::Case)?;
     let (again, _) = play::replay(runner, &read, expected).await?;
     if !again.wrong.is_empty() {
@@ -217,7 +217,7 @@ fn plan(
     Ok(Plan {
         case: runner.case.name.clone(),
         destination: entry.name.clone(),
-        place: entry.account.endpoint.to_string(),
+        place: entry.account.to_string(),
         banner: server.server().banner.clone(),
         final_name: expected.name.clone(),
         temporary: manifest.names.temporary.to_string(),

@@ -12,6 +12,7 @@ use waybill_rules::job::evidence::PublishForm;
 use crate::check::form::{choose_form, choose_form_in, missing_terms};
 use crate::check::proof::ServerProof;
 use crate::check::run::{ServerVisibility, TAKEN_BY_READING};
+use crate::error::Refusal;
 
 /// Whether the server meets one term or need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -195,11 +196,10 @@ fn publish_remedy(FindingInputs { proof, contract, .. }: &FindingInputs<'_>) -> 
     if allows_form(Contract { publish_by: None, ..(*contract).clone() }) {
         return "remove `publish_by` from the contract: another method works".to_owned();
     }
-    if proof.rename_moves.code == Some(crate::error::NO_SUCH_FILE) {
+    if proof.rename_moves.refusal() == Some(Refusal::Absent) {
         return "files vanish as they appear, so the partner may now have scratch files of ours: agree on a staging folder, and set `temporary` under [names]".to_owned();
     }
-    if proof.size_after_close.shown && proof.rename_moves.code.is_some_and(|code| code != crate::error::OP_UNSUPPORTED)
-    {
+    if proof.size_after_close.shown && proof.rename_moves.was_refused_unless(Refusal::Unsupported) {
         ways.push("ask whether they hold new files to scan them (`wait_before_publish_seconds`)".to_owned());
     }
     let (terms, facts): (Vec<_>, Vec<_>) = missing_terms(proof, contract).into_iter().unzip();

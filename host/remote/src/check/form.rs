@@ -5,6 +5,7 @@ use waybill_rules::job::contract::{Contract, PublishBy};
 use waybill_rules::job::evidence::PublishForm;
 
 use crate::check::proof::{ServerProof, TrialResult};
+use crate::error::Refusal;
 
 /// Calls [`choose_form_in`] for a destination that is not a local directory.
 pub fn choose_form(proof: &ServerProof, contract: &Contract, overwrite: bool) -> Option<PublishForm> {
@@ -31,9 +32,7 @@ pub fn choose_form_in(
         ]);
     }
     // On a server that shows nothing, the term `drop_box` lets its replies count as evidence.
-    let refuses = |tried: &TrialResult| {
-        tried.shown || (shows_nothing && tried.code.is_some_and(|code| code != crate::error::NO_SUCH_FILE))
-    };
+    let refuses = |tried: &TrialResult| tried.shown || (shows_nothing && tried.was_refused_unless(Refusal::Absent));
     let moves = proof.rename_moves.shown || (shows_nothing && proof.rename_moves.was_confirmed());
     // If names are both hidden and reused, we could replace our own previous file without noticing.
     let observation_suffices = contract.sole_writer.is_some() && !(contract.is_hidden() && contract.names_reused);

@@ -14,9 +14,9 @@ use uuid::Uuid;
 use waybill_rules::job::facts::{Entry, Found};
 use waybill_rules::job::names::{NameError, NamePattern, Parts};
 
-use crate::error::{FAILURE, OP_UNSUPPORTED, PERMISSION_DENIED, RemoteError};
+use crate::error::{Refusal, RemoteError};
 use crate::session::Session;
-use crate::transport::server_facts::MissingFeature;
+use crate::transport::capabilities::Support;
 
 /// Which requests a server was observed to carry out correctly.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,6 +64,15 @@ impl TrialResult {
     /// True if the server confirmed the request, whatever was observed afterwards.
     pub(crate) fn was_confirmed(&self) -> bool {
         self.seen.starts_with("answered yes")
+    }
+
+    pub(crate) fn refusal(&self) -> Option<Refusal> {
+        Refusal::of_code(self.code)
+    }
+
+    /// True if the server refused the request, for another reason than `except`.
+    pub(crate) fn was_refused_unless(&self, except: Refusal) -> bool {
+        self.code.is_some() && self.refusal() != Some(except)
     }
 
     fn new(shown: bool, reply: &Result<(), RemoteError>, seen: impl Into<String>) -> Self {
@@ -198,7 +207,7 @@ impl Trial<'_> {
         check_stop(self.stop)?;
         let [rename_refuses, rename_replaces, rename_moves] = self.rename(first, second, moved).await?;
         check_stop(self.stop)?;
-        let posix_rename_replaces = if let Some(why) = self.session.lacks(MissingFeature::PosixRenames) {
+        let posix_rename_replaces = if let Support::Lacking(why) = self.session.capabilities().posix_renames {
             TrialResult::not_tried(why)
         } else {
             self.create(third, THIRD).await?;
@@ -212,7 +221,7 @@ impl Trial<'_> {
             fingerprint: self.session.server().fingerprint(),
             size_after_close,
             create_refuses,
-            creates_whole: self.session.creates_whole(),
+            creates_whole: self.session.capabilities().creates_whole,
             link_creates,
             link_refuses,
             rename_moves,
@@ -225,7 +234,7 @@ impl Trial<'_> {
 
     /// Tries whether a link creates a free name, and whether it refuses an existing one.
     async fn link(&self, first: &str, second: &str, linked: &str) -> Result<(TrialResult, TrialResult), RemoteError> {
-        if let Some(why) = self.session.lacks(MissingFeature::HardLinks) {
+        if let Support::Lacking(why) = self.session.capabilities().hard_links {
             let not_offered = TrialResult::not_tried(why);
             return Ok((not_offered.clone(), not_offered));
         }
@@ -244,7 +253,7 @@ impl Trial<'_> {
     /// Tries whether a rename refuses an existing name, whether it replaces that file, and whether it works for a free
     /// name.
     async fn rename(&self, first: &str, second: &str, moved: &str) -> Result<[TrialResult; 3], RemoteError> {
-        if let Some(why) = self.session.lacks(MissingFeature::Renames) {
+        if let Support::Lacking(why) = self.session.capabilities().renames {
             return Ok([(); 3].map(|()| TrialResult::not_tried(why)));
         }
         let over = keep_refusal(self.session.rename(second, first).await)?;
@@ -289,7 +298,9 @@ impl Trial<'_> {
         }
         match self.session.read(name, 0, 64).await {
             Ok(read) => Ok(read == content),
-            Err(RemoteError::Refused { code: Some(PERMISSION_DENIED | FAILURE | OP_UNSUPPORTED), .. }) => Ok(true),
+            Err(error) if matches!(error.refusal(), Some(Refusal::Denied | Refusal::Other | Refusal::Unsupported)) => {
+                Ok(true)
+            }
             Err(RemoteError::Refused { .. }) => Ok(false),
             Err(error) => Err(error),
         }

@@ -13,7 +13,7 @@ use crate::check::folders::CheckFolders;
 use crate::check::proof::{
     CompareBy, ScratchNames, ServerProof, TrialResult, check_stop, prove_until, remove_scratch_file,
 };
-use crate::error::RemoteError;
+use crate::error::{Refusal, RemoteError};
 use crate::session::Session;
 
 /// The text that the check stores for a server that removes or moves a file once it is read. Stored checks are
@@ -159,7 +159,7 @@ async fn prove_after_read(
     }
     let proof = prove(CompareBy::Sizes).await?;
     // Where files vanish that nobody has read, the partner takes them, and our read was not the cause.
-    let unread_files_stay = proof.size_after_close.shown && proof.rename_moves.code != Some(crate::error::NO_SUCH_FILE);
+    let unread_files_stay = proof.size_after_close.shown && proof.rename_moves.refusal() != Some(Refusal::Absent);
     Ok((if unread_files_stay { trial_result(false, TAKEN_BY_READING) } else { reads_back }, proof))
 }
 
@@ -226,7 +226,10 @@ fn refusal_as_result(error: RemoteError) -> Result<TrialResult, RemoteError> {
 
 fn with_create_hint(session: &Session, error: RemoteError) -> RemoteError {
     let RemoteError::Refused { code: code @ Some(_), text } = error else { return error };
-    let hint =
-        if session.creates_whole() { "; a bucket's rules may demand `acl`, `encryption` or `checksum`" } else { "" };
+    let hint = if session.capabilities().creates_whole {
+        "; a bucket's rules may demand `acl`, `encryption` or `checksum`"
+    } else {
+        ""
+    };
     RemoteError::Refused { code, text: format!("{text} (asked to create a file{hint})") }
 }

@@ -12,7 +12,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Empty, Limited, StreamBody};
 use hyper::body::{Frame, Incoming};
@@ -26,18 +25,19 @@ use object_store::client::{
 use waybill_rules::job::facts::Sha256;
 
 use super::credentials::Credentials;
-use super::failure::{ErrorReply, RequestFailure, excerpt};
-use super::trust::TlsTrust;
+use super::failure::{ErrorReply, RequestFailure};
 use crate::account::access::Access;
 use crate::account::endpoint::ObjectsEndpoint;
 use crate::account::store_address::StoreAddress;
 use crate::error::RemoteError;
 use crate::transport::limits::SessionLimits;
+use crate::transport::new_file::Blocks;
+use crate::transport::readable::excerpt;
+use crate::transport::tls::TlsTrust;
 
 /// The size limit of a reply that is held in memory. A page of a listing has 1000 names.
 const MAX_LISTING_BYTES: usize = 8 * 1024 * 1024;
 
-type Blocks = BoxStream<'static, Result<Bytes, RemoteError>>;
 type Body = UnsyncBoxBody<Bytes, RemoteError>;
 
 /// The content of a PUT. It bypasses the library, which would hold all of it in memory. Its length and digest are known
@@ -90,7 +90,7 @@ impl StoreClient {
         limits: SessionLimits,
     ) -> Result<Self, String> {
         let ObjectsEndpoint { address, region, ca_file, .. } = endpoint;
-        let tls = if address.secure { Some(TlsTrust::load(ca_file.as_deref())?) } else { None };
+        let tls = if address.secure { Some(TlsTrust::load(ca_file.as_deref(), "store")?) } else { None };
         let (address, region) = (address.clone(), region.clone());
         Ok(Self(Arc::new(Inner {
             address,
@@ -153,7 +153,7 @@ impl Inner {
         let is_listing = request.uri().query().is_some();
         let bytes_sent = Arc::new(AtomicU64::new(0));
         let request = self.wire_request(request, content.as_ref(), &bytes_sent)?;
-        let mut sender = super::connection::open(
+        let mut sender = crate::transport::http::open(
             (self.address.bare_host(), self.address.port),
             self.tls.as_ref(),
             self.access.proxy.as_ref(),

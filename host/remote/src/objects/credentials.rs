@@ -12,14 +12,14 @@ use object_store::client::{
 };
 use object_store::{ClientOptions, RetryConfig};
 
-use super::connection;
 use super::failure::RequestFailure;
-use super::trust::TlsTrust;
 use crate::account::access::{Access, Proxy, RoleSource};
 use crate::account::endpoint::{ObjectsEndpoint, SecretRef};
 use crate::account::secret::read_variable;
 use crate::error::ConnectError;
+use crate::transport::http;
 use crate::transport::limits::SessionLimits;
+use crate::transport::tls::TlsTrust;
 
 pub(super) enum Credentials {
     Keys { id: SecretRef, secret: SecretRef, token: Option<SecretRef> },
@@ -124,7 +124,7 @@ impl ProviderClient {
             .zip(uri.path_and_query())
             .ok_or_else(|| RequestFailure::Misconfigured("its provider's address is no URL".to_owned()))?;
         let trust = (uri.scheme_str() == Some("https"))
-            .then(|| TlsTrust::load(None))
+            .then(|| TlsTrust::load(None, "store"))
             .transpose()
             .map_err(RequestFailure::Misconfigured)?;
         let address = (
@@ -135,8 +135,7 @@ impl ProviderClient {
         parts
             .headers
             .extend([(HOST, authority.as_str().try_into().map_err(|error| lost(&error))?), (CONTENT_LENGTH, 0.into())]);
-        let mut sender =
-            connection::open(address, trust.as_ref(), self.0.as_ref(), SessionLimits::default().connect).await?;
+        let mut sender = http::open(address, trust.as_ref(), self.0.as_ref(), SessionLimits::default().connect).await?;
         let (parts, body) =
             sender.send_request(HttpRequest::from_parts(parts, body)).await.map_err(|error| lost(&error))?.into_parts();
         let body = Limited::new(body, 1 << 20).collect().await.map_err(|error| lost(&error))?.to_bytes();

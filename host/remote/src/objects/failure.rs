@@ -1,10 +1,11 @@
 //! Classifies failed requests by what is known about their effect.
 //!
-//! Only a reply that guarantees that nothing was done is a refusal. It gets the matching status code of SFTP, so that
-//! callers need to know only one set of codes. After anything else the request may have taken effect: a server error
-//! (5xx), "slow down", silence, or a connection that broke after the request had begun.
+//! Only a reply that guarantees that nothing was done is a refusal. After anything else the request may have taken
+//! effect: a server error (5xx), "slow down", silence, or a connection that broke after the request had begun.
 
-use crate::error::{FAILURE, FILE_ALREADY_EXISTS, NO_SUCH_FILE, OP_UNSUPPORTED, PERMISSION_DENIED, RemoteError};
+use crate::error::{Refusal, RemoteError};
+use crate::transport::dial::DialError;
+use crate::transport::readable::excerpt;
 
 /// Why a request failed. It passes through the library `object_store` inside that library's error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -33,7 +34,11 @@ pub(super) struct ErrorReply {
     pub message: String,
 }
 
-const MAX_EXCERPT_CHARS: usize = 300;
+impl From<DialError> for RequestFailure {
+    fn from(error: DialError) -> Self {
+        if error.is_permanent { Self::Misconfigured(error.why) } else { Self::NotSent(error.why) }
+    }
+}
 
 impl ErrorReply {
     /// Reads S3's error document, if there is one.
@@ -45,11 +50,6 @@ impl ErrorReply {
         };
         Self { status, code: of("Code"), message: of("Message") }
     }
-}
-
-/// Shortens a text from the store and puts it on one line, for an error message.
-pub(super) fn excerpt(text: &str) -> String {
-    text.chars().take(MAX_EXCERPT_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
 /// The failure inside an error of the library, or `None` if the library itself raised the error.
@@ -81,11 +81,11 @@ pub(super) fn classify(error: &object_store::Error) -> RemoteError {
 }
 
 fn classify_reply(reply: &ErrorReply) -> RemoteError {
-    let code = match (reply.status, reply.code.as_str()) {
-        (404, "NoSuchKey") => NO_SUCH_FILE,
-        (401 | 403, _) => PERMISSION_DENIED,
+    let kind = match (reply.status, reply.code.as_str()) {
+        (404, "NoSuchKey") => Refusal::Absent,
+        (401 | 403, _) => Refusal::Denied,
         // Some stores report a failed condition with 304, as they would for a read.
-        (412 | 304, _) => FILE_ALREADY_EXISTS,
+        (412 | 304, _) => Refusal::Exists,
         // The store does not support the method, a header or an option, and did not try the request.
         (405 | 501, _)
         | (
@@ -95,13 +95,13 @@ fn classify_reply(reply: &ErrorReply) -> RemoteError {
             | "AccessControlListNotSupported"
             | "KMS.NotFoundException"
             | "KMS.DisabledException",
-        ) => OP_UNSUPPORTED,
+        ) => Refusal::Unsupported,
         // 409: another write of the same name was under way, and this one was not done. A missing bucket is no missing
         // object.
-        (301 | 307 | 308 | 400 | 404 | 409 | 411 | 413 | 416, _) => FAILURE,
+        (301 | 307 | 308 | 400 | 404 | 409 | 411 | 413 | 416, _) => Refusal::Other,
         _ => return RemoteError::Unknown { why: format!("the store answered {reply}") },
     };
-    RemoteError::Refused { code: Some(code), text: reply.to_string() }
+    RemoteError::refused(kind, reply.to_string())
 }
 
 #[cfg(test)]
@@ -135,7 +135,7 @@ mod tests {
         }
         let exists = classified(412, "PreconditionFailed");
         let text = "412 PreconditionFailed: words ".to_owned();
-        assert_eq!(exists, RemoteError::Refused { code: Some(FILE_ALREADY_EXISTS), text });
+        assert_eq!(exists, RemoteError::refused(Refusal::Exists, text));
         for (status, code) in
             [(500, "InternalError"), (503, "SlowDown"), (429, ""), (408, ""), (502, ""), (504, ""), (507, "")]
         {

@@ -1,7 +1,7 @@
 //! The transport for a bucket of an S3 object store: Amazon's own, or a compatible one.
 //!
-//! `trust` decides which certificates are accepted, and `connection` opens a connection. `client` sends one request
-//! over it, signed with `credentials`. `failure` classifies failed requests, and `session` makes single requests. The
+//! `account` reads the settings. `client` sends one request over a connection of its own, signed with `credentials`.
+//! `failure` classifies failed requests, and `session` makes single requests. The
 //! library `object_store` builds the requests and parses listings, but sends nothing by itself.
 //!
 //! Promised:
@@ -29,11 +29,8 @@
 //!   listing fails.
 //! - Permanent removal in a versioned bucket. The scratch files of a check stay there as old versions.
 
+pub(crate) mod account;
 mod client;
-mod connection;
 mod credentials;
 mod failure;
 mod session;
-mod trust;
-
-pub use session::Session;

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures::{Stream, StreamExt as _};
+use async_trait::async_trait;
+use futures::StreamExt as _;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use object_store::path::Path;
@@ -25,21 +25,23 @@ use super::credentials::Credentials;
 use super::failure::{ErrorReply, RequestFailure, classify, request_failure};
 use crate::account::access::Access;
 use crate::account::endpoint::ObjectsEndpoint;
-use crate::error::{ConnectError, CreateError, NO_LINKS, OP_UNSUPPORTED, RemoteError};
+use crate::error::{ConnectError, CreateError, RemoteError};
+use crate::transport::capabilities::Capabilities;
 use crate::transport::limits::SessionLimits;
+use crate::transport::new_file::NewFile;
 use crate::transport::open_session::{self, OpenSession, found};
+use crate::transport::requests::{NameFilter, Transport};
 use crate::transport::server_facts::ServerFacts;
 
 /// The entries in one page of a listing. No store returns more.
 const PAGE: usize = 1000;
 
 /// A session at a destination's bucket.
-pub type Session = OpenSession<ObjectsTransport>;
+pub(super) type Session = OpenSession<ObjectsTransport>;
 
 type Inner = open_session::Inner<ObjectsTransport>;
 
-pub struct ObjectsTransport {
-    pub(crate) access: Access,
+pub(super) struct ObjectsTransport {
     store: AmazonS3,
     /// Either empty, or ending in `/`.
     prefix: String,
@@ -47,11 +49,7 @@ pub struct ObjectsTransport {
 
 impl Session {
     /// Opens a session by requesting a listing. Nothing is written.
-    pub async fn connect(endpoint: &ObjectsEndpoint, limits: &SessionLimits) -> Result<Self, ConnectError> {
-        Self::open(endpoint, &Access::default(), limits).await
-    }
-
-    pub(crate) async fn open(
+    pub(super) async fn open(
         endpoint: &ObjectsEndpoint,
         access: &Access,
         limits: &SessionLimits,
@@ -85,10 +83,24 @@ impl Session {
         }
         let banner = client.software().map_or_else(|| "an S3 store".to_owned(), |name| format!("an S3 store ({name})"));
         let facts = ServerFacts { banner, extensions: BTreeMap::new(), directory: format!("/{prefix}") };
-        Ok(Self::new(ObjectsTransport { access: access.clone(), store, prefix }, Arc::default(), facts, *limits))
+        Ok(Self::new(ObjectsTransport { store, prefix }, Arc::default(), facts, *limits))
     }
 
-    pub(crate) async fn ping(&self) -> Result<(), RemoteError> {
+    fn path(&self, name: &str) -> Result<Path, RemoteError> {
+        waybill_rules::job::names::check_name(name).map_err(|error| RemoteError::Invalid { why: error.to_string() })?;
+        Path::parse(format!("{}{name}", self.inner.transport.prefix))
+            .map_err(|error| RemoteError::Invalid { why: format!("an object cannot have this name: {error}") })
+    }
+}
+
+#[async_trait]
+impl Transport for Session {
+    fn capabilities(&self) -> Capabilities {
+        let largest_bytes = Some(self.inner.limits.largest_object);
+        Capabilities { largest_bytes, ..Capabilities::whole_files("an object store has no links and no renames") }
+    }
+
+    async fn ping(&self) -> Result<(), RemoteError> {
         let result = self
             .request("a listing", |inner| async move {
                 probe(&inner.transport.store, &inner.transport.prefix).await.map_err(|error| classify(&error))
@@ -101,18 +113,18 @@ impl Session {
         }
     }
 
-    pub async fn stat(&self, name: &str) -> Result<Found, RemoteError> {
+    async fn stat(&self, name: &str) -> Result<Found, RemoteError> {
         let path = self.path(name)?;
         let stat = self.request("a look", |inner| async move { inner.head(&path).await }).await;
         found(stat.map(|meta| entry(name.to_owned(), &meta)))
     }
 
-    pub async fn list(
+    async fn list(
         &self,
         directory: &str,
         prefix: &str,
         most: usize,
-        wanted: impl Fn(&str) -> bool + Send + 'static,
+        wanted: NameFilter,
     ) -> Result<Vec<Entry>, RemoteError> {
         let folder = match directory.trim_end_matches('/') {
             "" | "." => String::new(),
@@ -125,42 +137,12 @@ impl Session {
         .await
     }
 
-    /// Only validates the name, because a bucket has no folders.
-    pub fn make_directory(&self, name: &str) -> Result<(), RemoteError> {
-        self.path(name).map(drop)
-    }
-
-    pub async fn remove(&self, name: &str) -> Result<(), RemoteError> {
-        let path = self.path(name)?;
-        self.request("a removal", |inner| async move {
-            // A store confirms the removal of a missing object, so its existence is checked first.
-            inner.head(&path).await?;
-            inner.transport.store.delete(&path).await.map_err(|error| classify(&error))
-        })
-        .await
-    }
-
-    /// The refusal of every link and rename.
-    pub(crate) fn not_offered() -> RemoteError {
-        RemoteError::Refused { code: Some(OP_UNSUPPORTED), text: NO_LINKS.to_owned() }
-    }
-
-    pub(crate) fn largest_bytes(&self) -> u64 {
-        self.inner.limits.largest_object
-    }
-
     /// Creates a file that must not exist yet. One request creates all of it or nothing.
-    pub(crate) async fn create_from(
-        &self,
-        name: &str,
-        bytes: u64,
-        sha256: Sha256,
-        blocks: impl Stream<Item = Result<Bytes, RemoteError>> + Send + 'static,
-        visibility: crate::session::UploadVisibility,
-    ) -> Result<(), CreateError> {
+    async fn create(&self, name: &str, file: NewFile) -> Result<(), CreateError> {
+        let (bytes, visibility) = (file.bytes(), file.visibility);
         let not_created = |error| CreateError { may_exist: false, error };
         let path = self.path(name).map_err(not_created)?;
-        let largest = self.largest_bytes();
+        let largest = self.inner.limits.largest_object;
         if bytes > largest {
             return Err(not_created(RemoteError::too_large(bytes, largest)));
         }
@@ -169,11 +151,11 @@ impl Session {
             return Err(not_created(too_late()));
         }
         let withheld = Arc::new(std::sync::OnceLock::new());
-        let blocks = blocks.map({
+        let blocks = file.blocks().map({
             let withheld = Arc::clone(&withheld);
             move |block| if visibility.is_too_late() { Err(withheld.get_or_init(too_late).clone()) } else { block }
         });
-        let content = RequestContent::new(bytes, sha256, blocks.boxed());
+        let content = RequestContent::new(bytes, file.sha256(), blocks.boxed());
         // An upload may take as long as it makes progress. The client limits each of its steps.
         let created = self
             .run("an upload", Duration::MAX, |inner| async move {
@@ -191,7 +173,7 @@ impl Session {
         })
     }
 
-    pub async fn read(&self, name: &str, offset: u64, most: u32) -> Result<Vec<u8>, RemoteError> {
+    async fn read(&self, name: &str, offset: u64, most: u32) -> Result<Vec<u8>, RemoteError> {
         let path = self.path(name)?;
         let end = offset.saturating_add(u64::from(most));
         if end == offset {
@@ -218,7 +200,7 @@ impl Session {
         .await
     }
 
-    pub async fn read_digest(&self, name: &str, most: u64) -> Result<(Sha256, u64), RemoteError> {
+    async fn read_digest(&self, name: &str, most: u64) -> Result<(Sha256, u64), RemoteError> {
         let path = self.path(name)?;
         self.run("reading back", Duration::MAX, move |inner| async move {
             let whole = inner.transport.store.get(&path).await.map_err(|error| classify(&error))?;
@@ -227,10 +209,19 @@ impl Session {
         .await
     }
 
-    fn path(&self, name: &str) -> Result<Path, RemoteError> {
-        waybill_rules::job::names::check_name(name).map_err(|error| RemoteError::Invalid { why: error.to_string() })?;
-        Path::parse(format!("{}{name}", self.inner.transport.prefix))
-            .map_err(|error| RemoteError::Invalid { why: format!("an object cannot have this name: {error}") })
+    async fn remove(&self, name: &str) -> Result<(), RemoteError> {
+        let path = self.path(name)?;
+        self.request("a removal", |inner| async move {
+            // A store confirms the removal of a missing object, so its existence is checked first.
+            inner.head(&path).await?;
+            inner.transport.store.delete(&path).await.map_err(|error| classify(&error))
+        })
+        .await
+    }
+
+    /// Only validates the name, because a bucket has no folders.
+    async fn make_directory(&self, name: &str) -> Result<(), RemoteError> {
+        self.path(name).map(drop)
     }
 }
 

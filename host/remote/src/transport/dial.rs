@@ -87,6 +87,6 @@ async fn tunnel(socket: TcpStream, (host, port): (&str, u16), login: Option<(&st
     }
 }
 
-fn transient(why: impl std::fmt::Display) -> DialError {
+pub(crate) fn transient(why: impl std::fmt::Display) -> DialError {
     DialError { is_permanent: false, why: format!("{why}") }
 }

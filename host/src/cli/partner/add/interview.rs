@@ -289,7 +289,7 @@ impl Interview<'_> {
     async fn server_report(&self, is_first: bool) -> anyhow::Result<CheckReport> {
         let staged = self.draft.stage(self.partners(), Extent::Whole)?;
         if is_first {
-            self.output.say(&format!("Checking {} with scratch files.", staged.destination.endpoint))?;
+            self.output.say(&format!("Checking {} with scratch files.", staged.destination.account()))?;
         }
         Ok(server_check::check_unrecorded(&staged.destination, &staged.manifest).await)
     }

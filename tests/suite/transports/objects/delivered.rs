@@ -7,7 +7,7 @@ use waybill_tests::object_store::{ACCESS_KEY, Manners, SECRET_KEY};
 use waybill_tests::{InProcessHost, ObjectStore, Plan};
 
 use super::Bucket;
-use crate::directories_and_buckets::place::{DELIVERED, NOT_DELIVERED, handed_back, stands};
+use crate::transports::place::{DELIVERED, NOT_DELIVERED, handed_back, stands};
 
 #[tokio::test]
 async fn a_file_of_many_blocks_arrives_as_it_was_built() -> anyhow::Result<()> {

@@ -1,5 +1,7 @@
 //! A place that files go to, seen from its own side, and a host that delivers to it.
 
+use std::path::{Path, PathBuf};
+
 use uuid::Uuid;
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
 use waybill_rules::job::model::Job;
@@ -38,6 +40,45 @@ pub trait Fresh: Place + Sized {
     async fn fresh() -> anyhow::Result<Self>;
     /// How the list of given names calls it: server and directory.
     fn on_record(&self) -> anyhow::Result<(String, String)>;
+}
+
+/// A server that keeps its files in a directory of this machine.
+pub struct FilesOnDisk {
+    pub lines: String,
+    pub directory: PathBuf,
+}
+
+impl Place for FilesOnDisk {
+    fn lines(&self) -> String {
+        self.lines.clone()
+    }
+
+    fn names(&self) -> anyhow::Result<Vec<String>> {
+        names(&self.directory)
+    }
+
+    fn read(&self, name: &str) -> anyhow::Result<Option<Vec<u8>>> {
+        read(&self.directory.join(name))
+    }
+
+    fn write(&self, name: &str, content: &[u8]) -> anyhow::Result<()> {
+        Ok(std::fs::write(self.directory.join(name), content)?)
+    }
+}
+
+pub fn names(directory: &Path) -> anyhow::Result<Vec<String>> {
+    let mut names = std::fs::read_dir(directory)?
+        .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+        .collect::<anyhow::Result<Vec<_>>>()?;
+    names.sort();
+    Ok(names)
+}
+
+pub fn read(file: &Path) -> anyhow::Result<Option<Vec<u8>>> {
+    match std::fs::read(file) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        read => Ok(Some(read?)),
+    }
 }
 
 impl Place for ObjectStore {

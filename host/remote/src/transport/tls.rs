@@ -1,4 +1,4 @@
-//! The certificate authorities that are trusted for a store, and the advice to give when a TLS handshake fails.
+//! The certificate authorities that are trusted for a server, and the advice to give when a TLS handshake fails.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -11,56 +11,61 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::{self, AlertDescription, CertificateError, ClientConfig, RootCertStore};
 
-use super::failure::excerpt;
+use super::readable::excerpt;
 
-/// The TLS configuration for the connections to one store.
+/// The TLS configuration for the connections to one server.
 #[derive(Clone)]
-pub(super) struct TlsTrust {
+pub(crate) struct TlsTrust {
     connector: TlsConnector,
     /// The destination's own authorities, in place of the machine's.
     ca_file: Option<PathBuf>,
+    /// The key of `destinations.toml` that has the server's address, for the advice.
+    address_key: &'static str,
 }
 
 impl TlsTrust {
     /// Loads the authorities from `ca_file`, or else those that this machine trusts. An error says what to do.
-    pub(super) fn load(ca_file: Option<&Path>) -> Result<Self, String> {
-        let roots = match ca_file {
-            Some(path) => roots_of_file(path)
-                .map_err(|why| format!("`ca_file` in destinations.toml names {}, and {why}", path.display()))?,
-            None => system_roots()?,
-        };
+    pub(crate) fn load(ca_file: Option<&Path>, address_key: &'static str) -> Result<Self, String> {
+        let roots = authorities(ca_file)?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
             .with_root_certificates(roots)
             .with_no_client_auth();
-        Ok(Self { connector: TlsConnector::from(Arc::new(config)), ca_file: ca_file.map(Path::to_owned) })
+        Ok(Self::with_config(config, ca_file, address_key))
     }
 
-    pub(super) fn connector(&self) -> &TlsConnector {
+    /// For a transport that configures TLS itself, from [`authorities`].
+    pub(crate) fn with_config(config: ClientConfig, ca_file: Option<&Path>, address_key: &'static str) -> Self {
+        Self { connector: TlsConnector::from(Arc::new(config)), ca_file: ca_file.map(Path::to_owned), address_key }
+    }
+
+    pub(crate) fn connector(&self) -> &TlsConnector {
         &self.connector
     }
 
     /// What a person must do about a failed handshake, or `None` if the failure may be temporary.
-    pub(super) fn remedy(&self, error: &std::io::Error, host: &str) -> Option<String> {
+    pub(crate) fn remedy(&self, error: &std::io::Error, host: &str) -> Option<String> {
         use AlertDescription::{HandshakeFailure, InsufficientSecurity, ProtocolVersion, UnrecognisedName};
+        let key = self.address_key;
         match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>())? {
             rustls::Error::InvalidCertificate(error) => Some(self.certificate_remedy(error, host)),
             rustls::Error::InvalidMessage(_) => {
-                Some("the server there does not use TLS; correct `store` in destinations.toml".to_owned())
+                Some(format!("the server there does not use TLS; correct `{key}` in destinations.toml"))
             }
             error @ (rustls::Error::PeerIncompatible(_)
             | rustls::Error::AlertReceived(
                 HandshakeFailure | InsufficientSecurity | ProtocolVersion | UnrecognisedName,
             )) => Some(format!(
-                "no TLS connection could be agreed on ({error}); the store must support TLS 1.2 or 1.3 for {host}: have it fixed, or correct `store` in destinations.toml"
+                "no TLS connection could be agreed on ({error}); the server must support TLS 1.2 or 1.3 for {host}: have it fixed, or correct `{key}` in destinations.toml"
             )),
             _ => None,
         }
     }
 
     fn certificate_remedy(&self, error: &CertificateError, host: &str) -> String {
+        let key = self.address_key;
         match (error, &self.ca_file) {
             (CertificateError::UnknownIssuer, Some(path)) => format!(
                 "its certificate is not signed by an authority in {} (`ca_file`); confirm the signing authority with the partner, and add its certificate there",
@@ -76,12 +81,18 @@ impl TlsTrust {
                 format_time(*not_before)
             ),
             (CertificateError::NotValidForNameContext { presented, .. }, _) => format!(
-                "its certificate is for {}, not for {host}; use the certificate's name for `store` in destinations.toml, or have a certificate issued for this one",
+                "its certificate is for {}, not for {host}; use the certificate's name for `{key}` in destinations.toml, or have a certificate issued for this one",
                 if presented.is_empty() { "no name".to_owned() } else { excerpt(&presented.join(", ")) }
             ),
             (error, _) => format!("its certificate is not valid ({error}); have it replaced"),
         }
     }
+}
+
+/// The authorities in `ca_file`, or else those that this machine trusts. An error says what to do.
+pub(crate) fn authorities(ca_file: Option<&Path>) -> Result<RootCertStore, String> {
+    let Some(path) = ca_file else { return system_roots() };
+    roots_of_file(path).map_err(|why| format!("`ca_file` in destinations.toml names {}, and {why}", path.display()))
 }
 
 /// A file that all users can write is refused, because its content decides which servers are trusted.
@@ -118,7 +129,7 @@ fn system_roots() -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(found.certs);
     if roots.is_empty() {
-        return Err("this machine has no trusted certificate authorities; install `ca-certificates`, or set `ca_file` in destinations.toml to the store's".to_owned());
+        return Err("this machine has no trusted certificate authorities; install `ca-certificates`, or set `ca_file` in destinations.toml to the server's".to_owned());
     }
     Ok(roots)
 }

@@ -8,7 +8,7 @@ use waybill_tests::{InProcessHost, Plan};
 use waybill_upkeep::LookResult;
 
 use super::{Bucket, key};
-use crate::directories_and_buckets::place::{UNKNOWN, stands};
+use crate::transports::place::{UNKNOWN, stands};
 
 /// A job whose one PUT of its final name breaks so, taken to its end. An earlier job has shown what the store keeps.
 async fn broken(fault: Fault) -> anyhow::Result<(Bucket, Uuid)> {

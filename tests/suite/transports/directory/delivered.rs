@@ -5,8 +5,8 @@ use waybill_tests::in_process_host::TENANT;
 use waybill_tests::{InProcessHost, Plan, SmallDisk, wait};
 
 use super::{Outbox, names};
-use crate::directories_and_buckets::Place as _;
-use crate::directories_and_buckets::place::{DELIVERED, NOT_DELIVERED, handed_back, stands};
+use crate::transports::Place as _;
+use crate::transports::place::{DELIVERED, NOT_DELIVERED, handed_back, stands};
 
 #[tokio::test]
 async fn rpl_07_the_file_of_last_week_in_a_directory_is_replaced_in_one_step_by_agreement() -> anyhow::Result<()> {

@@ -21,6 +21,11 @@ fn of(store: &ObjectStore, prefix: &str) -> Endpoint {
 }
 
 #[tokio::test]
+async fn a_bucket_keeps_every_promise() -> anyhow::Result<()> {
+    crate::transports::behaviours::keeps_every_promise(&ObjectStore::start().await?).await
+}
+
+#[tokio::test]
 async fn del_05_a_store_shows_that_it_refuses_or_is_found_out_and_is_left_clean() -> anyhow::Result<()> {
     let store = ObjectStore::start().await?;
     let contract = Contract::default();

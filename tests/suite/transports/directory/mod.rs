@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 use waybill_rules::job::evidence::PublishForm;
 
-use super::place::{Before, Fresh, Place};
+use super::behaviours::keeps_every_promise;
+use super::place::{Before, Fresh, Place, names, read};
 
 /// A directory of the test's own.
 pub struct Directory {
@@ -34,10 +35,7 @@ impl Place for Directory {
     }
 
     fn read(&self, name: &str) -> anyhow::Result<Option<Vec<u8>>> {
-        match std::fs::read(self.file(name)) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            read => Ok(Some(read?)),
-        }
+        read(&self.file(name))
     }
 
     fn write(&self, name: &str, content: &[u8]) -> anyhow::Result<()> {
@@ -64,14 +62,11 @@ impl Fresh for Directory {
 /// A host that delivers to a directory.
 type Outbox = Before<Directory>;
 
-fn names(directory: &Path) -> anyhow::Result<Vec<String>> {
-    let mut names = std::fs::read_dir(directory)?
-        .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
-        .collect::<anyhow::Result<Vec<_>>>()?;
-    names.sort();
-    Ok(names)
-}
-
 pub fn mode(path: &Path) -> anyhow::Result<u32> {
     Ok(std::fs::metadata(path)?.permissions().mode() & 0o777)
+}
+
+#[tokio::test]
+async fn a_directory_keeps_every_promise() -> anyhow::Result<()> {
+    keeps_every_promise(&Directory::fresh().await?).await
 }

@@ -4,8 +4,8 @@ use waybill_tests::InProcessHost;
 use waybill_tests::proxy::Moment;
 
 use super::{Directory, names};
-use crate::directories_and_buckets::Place as _;
-use crate::directories_and_buckets::place::{Held, NOT_DELIVERED, stands};
+use crate::transports::Place as _;
+use crate::transports::place::{Held, NOT_DELIVERED, stands};
 
 #[tokio::test]
 async fn del_03_a_directory_that_goes_away_before_the_link_gets_no_final_name() -> anyhow::Result<()> {

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use uuid::Uuid;
 use waybill_remote::{
-    DirectoryEndpoint, Endpoint, RemoteError, ScratchNames, Session, SessionCache, SessionLimits, choose_form, prove,
+    Account, DirectoryEndpoint, Endpoint, RemoteError, ScratchNames, Session, SessionCache, SessionLimits, choose_form,
+    prove,
 };
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Answer, PublishForm};
@@ -124,10 +125,10 @@ async fn a_directory_that_is_no_longer_there_proves_no_absence() -> anyhow::Resu
     std::fs::create_dir(&path)?;
     let sessions = SessionCache::new(SessionLimits::default(), Duration::from_secs(60));
     let destination = Uuid::new_v4();
-    let kept = sessions.checkout(destination, &endpoint(&path)).await?;
+    let kept = sessions.checkout(destination, &Account::plain(&endpoint(&path))).await?;
     kept.create("k.csv", b"one".to_vec()).await?;
     let stale = session(&path).await?;
-    sessions.give_back(destination, &endpoint(&path), kept).await;
+    sessions.give_back(destination, kept).await;
 
     std::fs::rename(&path, around.path().join("away"))?;
     std::fs::create_dir(&path)?;
@@ -135,7 +136,7 @@ async fn a_directory_that_is_no_longer_there_proves_no_absence() -> anyhow::Resu
     assert!(matches!(&looked, RemoteError::NotSent { why } if why.contains("a different directory")), "{looked}");
     assert!(!stale.is_usable());
     // A session that was kept for the next job is replaced.
-    let fresh = sessions.checkout(destination, &endpoint(&path)).await?;
+    let fresh = sessions.checkout(destination, &Account::plain(&endpoint(&path))).await?;
     assert_eq!(fresh.stat("k.csv").await?, Found::Absent);
     Ok(())
 }

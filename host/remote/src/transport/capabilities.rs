@@ -1,0 +1,52 @@
+//! What a session can do. The rest of the host asks this value, and never which transport it has.
+
+/// What follows from a session's protocol and from what its server announces. Whether the server keeps its word is for
+/// the server check to find out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Capabilities {
+    pub hard_links: Support,
+    pub renames: Support,
+    /// Renames that are meant to replace their target.
+    pub posix_renames: Support,
+    /// A new file appears complete or not at all, and its folder need not exist.
+    pub creates_whole: bool,
+    /// The size limit of a file, if there is one.
+    pub largest_bytes: Option<u64>,
+    /// The files are in a directory of this machine, where a rename takes one step.
+    pub is_local: bool,
+    /// The session is recorded or replayed, so the host must make the same requests each time.
+    pub is_recorded: bool,
+}
+
+/// Whether a kind of request can be sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Support {
+    Offered,
+    /// It cannot, for this reason.
+    Lacking(&'static str),
+}
+
+impl Capabilities {
+    /// A server with folders, which offers every request.
+    pub(crate) const FOLDERS: Self = Self {
+        hard_links: Support::Offered,
+        renames: Support::Offered,
+        posix_renames: Support::Offered,
+        creates_whole: false,
+        largest_bytes: None,
+        is_local: false,
+        is_recorded: false,
+    };
+
+    /// A place that takes each file as a whole. `why` says that it has neither links nor renames.
+    pub(crate) const fn whole_files(why: &'static str) -> Self {
+        let lacking = Support::Lacking(why);
+        Self { hard_links: lacking, renames: lacking, posix_renames: lacking, creates_whole: true, ..Self::FOLDERS }
+    }
+}
+
+impl Support {
+    pub(crate) const fn if_offered(is_offered: bool, why_not: &'static str) -> Self {
+        if is_offered { Self::Offered } else { Self::Lacking(why_not) }
+    }
+}
