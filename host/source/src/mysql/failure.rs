@@ -35,7 +35,8 @@ pub(super) fn unprepared(query: &str, error: &WireError) -> SourceError {
             } else {
                 ""
             };
-            format!("there is a syntax error near {place}{hint}")
+            let (there, line) = place.rsplit_once(" at line ").unwrap_or((place, "1"));
+            format!("there is a syntax error, in line {line} at {there}{hint}")
         }
         _ => error.to_string(),
     };
