@@ -4,7 +4,7 @@
 #   tests/setup.sh            packages that are missing, then the partners' servers and the plugins
 #   tests/setup.sh packages   only the packages: installs them as root, else says what to install
 #   tests/setup.sh plugins    only the plugins, into target/plugins
-#   tests/setup.sh servers    only the servers that are Python packages, into target/servers
+#   tests/setup.sh servers    only the servers that are Python packages, and those for FTPS, into target/servers
 #   tests/setup.sh tools      only the linters, the fuzzer and the provider of sign-ins, into target/tools
 #   tests/setup.sh bench      only the benchmarks' peers, into target/bench
 #   tests/setup.sh downloads  all that CI downloads, and the plugins in JavaScript and Python; it needs micromamba
@@ -49,6 +49,9 @@ packages() {
     # Partners of the tests: OpenSSH is not the only server.
     [ -x /usr/sbin/proftpd ] || missing+=(proftpd-core)
     [ -e /usr/lib/proftpd/mod_sftp.so ] || missing+=(proftpd-mod-crypto)
+    # What the unpacked vsftpd and Pure-FTPd link to.
+    compgen -G '/usr/lib/*/libsodium.so.23' >/dev/null || missing+=(libsodium23)
+    compgen -G '/usr/lib/*/libwrap.so.0' >/dev/null || missing+=(libwrap0)
     command -v microsocks >/dev/null || missing+=(microsocks)
     command -v tinyproxy >/dev/null || missing+=(tinyproxy-bin)
     command -v inotifywait >/dev/null || missing+=(inotify-tools)
@@ -138,6 +141,19 @@ python_packages() {
     printf '%s\n' "$digest" >"$directory/complete"
 }
 
+# Debian's FTP servers exclude each other, so these are unpacked and not installed.
+ftp_servers() {
+    local directory=target/servers/ftp package
+    if [ -e "$directory/complete" ]; then return; fi
+    step "unpacking vsftpd and Pure-FTPd into $directory"
+    rm -rf "$directory"
+    mkdir -p "$directory"
+    download() { (cd "$directory" && apt-get download -qq -o APT::Sandbox::User="$(id -un)" vsftpd pure-ftpd pure-ftpd-common); }
+    download || { apt-get update -qq </dev/null && download; } || fail "could not download vsftpd and Pure-FTPd; run: sudo apt-get update"
+    for package in "$directory"/*.deb; do dpkg -x "$package" "$directory"; done
+    touch "$directory/complete"
+}
+
 seaweedfs() {
     local programs
     programs=$(conda_package seaweedfs 4.18)
@@ -180,6 +196,7 @@ cargo_deny() {
 # Nothing here calls Cargo, so it can run beside a build.
 downloads() {
     python_packages servers
+    ftp_servers
     plugins/build-interpreted.sh target/plugins
     tools tools
     tools bench
@@ -329,10 +346,10 @@ schema() {
 }
 
 case "${1:-all}" in
-    all) packages; python_packages servers; plugins; tools tools ;;
+    all) packages; python_packages servers; ftp_servers; plugins; tools tools ;;
     packages) packages ;;
     plugins) plugins ;;
-    servers) python_packages servers ;;
+    servers) python_packages servers; ftp_servers ;;
     seaweedfs) seaweedfs ;;
     tools | bench) tools "$1" ;;
     downloads) downloads ;;

@@ -18,6 +18,7 @@ mod account;
 mod check;
 mod directory;
 mod error;
+pub mod ftps;
 pub mod gate;
 mod journal;
 mod login;

@@ -13,6 +13,7 @@ use crate::transport::settings::{SettingsError, TransportKind};
 /// Messages name the transports in this order.
 const TRANSPORTS: &[TransportKind] = &[
     TransportKind::of::<crate::sftp::settings::WrittenServer>(),
+    TransportKind::of::<crate::ftps::settings::WrittenFtps>(),
     TransportKind::of::<crate::directory::account::WrittenDirectory>(),
     TransportKind::of::<crate::objects::account::WrittenStore>(),
 ];

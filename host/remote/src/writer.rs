@@ -250,6 +250,10 @@ impl Inner {
         }
         self.require_job_owned()?;
         let read_back = self.confirm_size(&temporary, bytes).await?;
+        if !read_back && !self.parts.session.capabilities().reliable_create {
+            let text = "it does not show the size of our upload, and might have confirmed half of it".to_owned();
+            return Err(RemoteError::Refused { code: None, text });
+        }
         Ok(SentFile { temporary: Some(temporary), bytes, read_back })
     }
 

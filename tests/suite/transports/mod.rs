@@ -4,6 +4,7 @@
 mod alike;
 mod behaviours;
 mod directory;
+mod ftps;
 mod objects;
 mod place;
 mod sftp;

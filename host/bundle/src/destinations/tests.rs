@@ -140,6 +140,8 @@ fn the_settings_digest_covers_what_matters_and_no_secret() {
 fn each_fault_is_told_with_its_line_and_fix_and_without_the_value() {
     let second = ONE.replace("Acme production", "Acme test");
     let keys = |list: &str| ONE.replace("['SHA256:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA']", list);
+    let ftps =
+        OUTBOX.replace("path = '/srv/outbox'", "ftps_host = 'h'\nuser = 'u'\ndirectory = '.'\npassword_env = 'P'");
     let cases: &[(String, usize, &str)] = &[
         (String::new(), 1, "`destination` is missing"),
         (format!("{ONE}password = 'hunter2'\n"), 10, "password_file"),
@@ -165,6 +167,10 @@ fn each_fault_is_told_with_its_line_and_fix_and_without_the_value() {
         ),
         (format!("{ONE}[destination.jump]\nhost = 'j'\n"), 10, "`user` is missing"),
         (format!("{OUTBOX}proxy = 'http://hunter2'\n"), 6, "makes this a directory on this machine"),
+        (format!("{ftps}host_keys = ['hunter2']\n"), 9, "`ftps_host` makes this an FTPS server"),
+        (format!("{ftps}pinned_certificates = ['hunter2']\n"), 9, "certificate 1 is not a SHA-256"),
+        (format!("{ftps}pinned_certificates = []\nca_file = 'hunter2'\n"), 10, "keep either `ca_file`"),
+        (ftps.replace("password_env = 'P'\n", ""), 6, "set password_file"),
         (format!("{ONE}usr = 'x'\n"), 10, "did you mean `user`"),
         (format!("{ONE}{second}"), 11, "give each its own"),
         (format!("{ONE}{}", QUERY.replace(" where t = :tenant::uuid", "")), 11, ":tenant"),

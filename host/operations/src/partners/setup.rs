@@ -14,7 +14,7 @@ use crate::error::OperationError;
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct DestinationSetup {
-    /// The account and its SFTP server, or the store and its bucket. Null for a directory.
+    /// The account and its server, or the store and its bucket. Null for a directory.
     pub server: Option<String>,
     pub folder: String,
     /// The setting that makes each file's name, if the bundle has one. For a set, the names of its members.
@@ -44,6 +44,7 @@ pub struct KeyFacts {
 pub enum KeyPurpose {
     Host,
     KnownHosts,
+    Certificate,
     Login,
     NextLogin,
     Password,
@@ -59,6 +60,7 @@ impl KeyPurpose {
         match self {
             Self::Host => "Their host key",
             Self::KnownHosts => "Their host keys",
+            Self::Certificate => "Their certificate",
             Self::Login => "Our login key",
             Self::NextLogin => "Our next key",
             Self::Password => "Our password",
@@ -113,6 +115,7 @@ impl From<AccountKey> for KeyFacts {
         let purpose = match purpose {
             AccountKeyPurpose::Host => KeyPurpose::Host,
             AccountKeyPurpose::KnownHosts => KeyPurpose::KnownHosts,
+            AccountKeyPurpose::Certificate => KeyPurpose::Certificate,
             AccountKeyPurpose::Login => KeyPurpose::Login,
             AccountKeyPurpose::NextLogin => KeyPurpose::NextLogin,
             AccountKeyPurpose::Password => KeyPurpose::Password,

@@ -172,6 +172,13 @@ fn publishing(inputs: &FindingInputs<'_>) -> Vec<Finding> {
             _ => not_shown("rename_one_step", "it is not needed: RENAME is not used to publish here"),
         });
     }
+    if contract.whole_at_close.is_some() && !proof.has_reliable_create() {
+        found.push(contradicts(
+            "whole_at_close",
+            "most FTP servers take an upload that was cut for a finished one, so the partner could get half a file",
+            "remove `whole_at_close` from the contract, and ask the partner for permission to rename",
+        ));
+    }
     if contract.exclusive_create {
         found.push(if proof.create_refuses.shown || form == Some(PublishForm::ExclusiveCreate) {
             agrees("exclusive_create", "creating an existing name was refused, and that file was left unchanged")
@@ -215,6 +222,8 @@ fn publish_remedy(FindingInputs { proof, contract, .. }: &FindingInputs<'_>) -> 
     }
     let better = if proof.creates_whole {
         "a store that supports `If-None-Match: *`"
+    } else if !proof.has_reliable_create() && !proof.rename_moves.shown {
+        "permission to rename files and to ask for their size"
     } else {
         "a server that refuses existing names"
     };
@@ -321,7 +330,11 @@ fn visibility(inputs: &FindingInputs<'_>, seen: &ServerVisibility) -> Vec<Findin
         (false, false) => contradicts(
             "looking",
             format!("a file that we wrote is not shown under its name ({})", seen.shows.seen),
-            "ask the partner for permission to list files, or agree on `drop_box`, which includes `listing_hidden`",
+            if inputs.proof.has_reliable_create() {
+                "ask the partner for permission to list files, or agree on `drop_box`, which includes `listing_hidden`"
+            } else {
+                "ask the partner for permission to list files and to ask for their size"
+            },
         ),
     });
     if let (Some(acknowledgment), Some(lists)) = (&contract.acknowledgment, &seen.lists_answers) {

@@ -22,7 +22,7 @@ pub fn choose_form_in(
 ) -> Option<PublishForm> {
     let first = |forms: &[(PublishForm, bool)]| forms.iter().find(|(_, allowed)| *allowed).map(|(form, _)| *form);
     let shows_nothing = !proof.size_after_close.shown;
-    if shows_nothing && (contract.drop_box.is_none() || overwrite) {
+    if shows_nothing && (contract.drop_box.is_none() || overwrite || !proof.has_reliable_create()) {
         return None;
     }
     if overwrite {
@@ -36,8 +36,10 @@ pub fn choose_form_in(
     let moves = proof.rename_moves.shown || (shows_nothing && proof.rename_moves.was_confirmed());
     // If names are both hidden and reused, we could replace our own previous file without noticing.
     let observation_suffices = contract.sole_writer.is_some() && !(contract.is_hidden() && contract.names_reused);
-    let (may_create, may_rename) =
-        (contract.publish_by.is_none(), moves && contract.publish_by != Some(PublishBy::Link));
+    let (may_create, may_rename) = (
+        contract.publish_by.is_none() && proof.has_reliable_create(),
+        moves && contract.publish_by != Some(PublishBy::Link),
+    );
     let links = proof.link_creates.shown
         && proof.link_refuses.shown
         && contract.publish_by != Some(PublishBy::Rename)

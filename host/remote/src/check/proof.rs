@@ -60,6 +60,17 @@ pub struct TrialResult {
     pub code: Option<u32>,
 }
 
+/// What a proof stores in place of an exclusive create, for a transport without [`crate::Capabilities::reliable_create`].
+/// Stored proofs are recognised by it.
+const NO_RELIABLE_CREATE: &str = "FTP cannot ask for that";
+
+impl ServerProof {
+    /// False if a file must never be written under its final name, nor be published without its size read back.
+    pub(crate) fn has_reliable_create(&self) -> bool {
+        self.create_refuses.seen != NO_RELIABLE_CREATE
+    }
+}
+
 impl TrialResult {
     /// True if the server confirmed the request, whatever was observed afterwards.
     pub(crate) fn was_confirmed(&self) -> bool {
@@ -190,8 +201,12 @@ impl Trial<'_> {
             TrialResult::new(is_whole, &Ok(()), if is_whole { "the file is whole" } else { "the file is not whole" });
 
         check_stop(self.stop)?;
-        let again = keep_refusal(self.create(first, SECOND).await)?;
-        let create_refuses = self.refusal_result(&again, &[(first, FIRST)]).await?;
+        let create_refuses = if self.session.capabilities().reliable_create {
+            let again = keep_refusal(self.create(first, SECOND).await)?;
+            self.refusal_result(&again, &[(first, FIRST)]).await?
+        } else {
+            TrialResult::not_tried(NO_RELIABLE_CREATE)
+        };
         let mut first = first;
         if !self.has_content(first, FIRST).await? {
             // The server replaced the file or does not show it, so the remaining trials start from a new one.
@@ -389,6 +404,21 @@ mod tests {
             (&["size", "link_creates", "link_refuses", "rename_refuses"][..], &exclusive, true, None),
         ] {
             assert_eq!(choose_form(&proof(shown), contract, overwrite), form, "{shown:?} {overwrite}");
+        }
+    }
+
+    #[test]
+    fn del_05_without_a_reliable_create_only_a_rename_of_a_visible_file_publishes() {
+        let agreed = || Some(String::new());
+        let all =
+            Contract { sole_writer: agreed(), whole_at_close: agreed(), drop_box: agreed(), ..Contract::default() };
+        for (shown, form) in [
+            (&["size", "rename_moves"][..], Some(PublishForm::LookThenRename)),
+            (&["size"], None),
+            (&["rename_moves"], None),
+        ] {
+            let proof = ServerProof { create_refuses: TrialResult::not_tried(NO_RELIABLE_CREATE), ..proof(shown) };
+            assert_eq!(choose_form(&proof, &all, false), form, "{shown:?}");
         }
     }
 

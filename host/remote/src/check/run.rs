@@ -3,6 +3,8 @@
 //! The check writes only scratch files, under temporary names with ids of their own, and removes them again.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -185,8 +187,11 @@ async fn list_all(session: &Session, folders: &BTreeSet<String>) -> Result<Optio
 }
 
 async fn list(session: &Session, folder: &str) -> Result<TrialResult, RemoteError> {
-    match session.list(folder, "", MAX_ENTRIES, |_| true).await {
-        Ok(entries) => Ok(trial_result(true, format!("{} entries", entries.len()))),
+    // Only the entry that reaches the limit is wanted, because some servers need a request for the facts of each.
+    let seen = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&seen);
+    match session.list(folder, "", 1, move |_| counter.fetch_add(1, Ordering::Relaxed) + 1 >= MAX_ENTRIES).await {
+        Ok(_) => Ok(trial_result(true, format!("{} entries", seen.load(Ordering::Relaxed).min(MAX_ENTRIES)))),
         Err(error) => refusal_as_result(error),
     }
 }

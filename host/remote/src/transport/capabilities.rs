@@ -3,6 +3,7 @@
 /// What follows from a session's protocol and from what its server announces. Whether the server keeps its word is for
 /// the server check to find out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct Capabilities {
     pub hard_links: Support,
     pub renames: Support,
@@ -10,6 +11,9 @@ pub struct Capabilities {
     pub posix_renames: Support,
     /// A new file appears complete or not at all, and its folder need not exist.
     pub creates_whole: bool,
+    /// The server can be asked to refuse an existing name, and does not confirm an upload that was cut. Without that, a
+    /// file is published only by a rename, after its size was read back.
+    pub reliable_create: bool,
     /// The size limit of a file, if there is one.
     pub largest_bytes: Option<u64>,
     /// The files are in a directory of this machine, where a rename takes one step.
@@ -33,6 +37,7 @@ impl Capabilities {
         renames: Support::Offered,
         posix_renames: Support::Offered,
         creates_whole: false,
+        reliable_create: true,
         largest_bytes: None,
         is_local: false,
         is_recorded: false,

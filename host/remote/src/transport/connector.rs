@@ -89,6 +89,8 @@ pub struct AccountKey {
 pub enum AccountKeyPurpose {
     Host,
     KnownHosts,
+    /// The server's pinned certificate.
+    Certificate,
     Login,
     NextLogin,
     Password,

@@ -1,6 +1,7 @@
 //! Partners' servers: adding a partner, logging in, outages, and doing no harm there.
 
 mod buckets;
+mod ftps;
 mod harm;
 mod key_changes;
 mod logins;

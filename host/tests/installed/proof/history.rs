@@ -121,6 +121,9 @@ pub const APART: [&str; 3] = [SETS, ONCE, CHANGES];
 pub const PURGED: &str = "purged";
 
 pub const KEEPS: &str = "--publishes-whole yes --one-name-space yes --may-remove-temporaries yes --keeps 1d";
+/// A partner that keeps files, and is reached by FTPS.
+pub const FTPS: &str =
+    "--publishes-whole yes --one-name-space yes --may-remove-temporaries yes --keeps 1d --sole-writer mail";
 pub const COLLECTS: &str = "--publishes-whole yes --one-name-space yes --may-remove-temporaries yes --collects yes";
 
 /// Makes an installation ready for partners of the kind that the checker can read.

@@ -11,7 +11,7 @@ use waybill_tests::api_host::listen;
 use waybill_tests::proxy::{self, Moment, Rewrite};
 use waybill_tests::sftp_partner::login;
 use waybill_tests::sftp_server::{Action, Event, Fault, Gate, When};
-use waybill_tests::{Operation, Process, Proxy, Reach, SftpPartner, wait};
+use waybill_tests::{FtpsServer, Operation, Process, Proxy, Reach, SftpPartner, wait};
 
 use super::api::{Api, decision, text};
 use super::history::{self, History, Notes, PartnerLog, Publish, stem};
@@ -72,6 +72,7 @@ pub struct Lane {
     pub api: Api,
     notes: Notes,
     proxy: Arc<Proxy>,
+    _ftps: Option<FtpsServer>,
     pub acme: SftpPartner,
 }
 
@@ -80,11 +81,12 @@ impl Lane {
         let acme = SftpPartner::new(&[]).await?;
         acme.short_leases();
         history::prepare(&acme);
-        history::add_partner(
-            &acme,
-            "acme",
-            &format!("{} {contract}", login(&Reach::in_process(&acme.server, &acme.path(""))?)),
-        );
+        let ftps = if contract == history::FTPS { Some(FtpsServer::before(&acme.server).await?) } else { None };
+        let login = match &ftps {
+            Some(server) => format!("{} --pinned-certificate {}", server.login(), server.pin),
+            None => login(&Reach::in_process(&acme.server, &acme.path(""))?),
+        };
+        history::add_partner(&acme, "acme", &format!("{login} {contract}"));
         if contract == history::COLLECTS {
             acme.collects(".csv");
         }
@@ -92,7 +94,7 @@ impl Lane {
         let proxy = Arc::new(Proxy::start(acme.database.address(), rewrite)?);
         let (worker, upkeep) = tokio::try_join!(worker(&acme, &proxy), upkeep(&acme))?;
         acme.ok("waybill partner check acme; waybill destination standing-order acme --times 3 --reason 'hosts die'");
-        Ok(Self { worker, upkeep, api, notes: Notes::default(), proxy, acme })
+        Ok(Self { worker, upkeep, api, notes: Notes::default(), proxy, _ftps: ftps, acme })
     }
 
     /// Both sides of every call that an undisturbed delivery makes, from its claim to its last write. A request

@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-const FORMS: &str = "write sftp://USER@HOST[:PORT]/DIRECTORY, s3://BUCKET/PREFIX, or a directory's path";
+const FORMS: &str = "write sftp://USER@HOST[:PORT]/DIRECTORY, ftps://USER@HOST[:PORT]/DIRECTORY, s3://BUCKET/PREFIX, or a directory's path";
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Address {
     Sftp { user: String, host: String, port: u16, directory: String },
+    Ftps { user: String, host: String, port: Option<u16>, directory: String },
     Directory(PathBuf),
     Bucket { bucket: String, prefix: String },
 }
@@ -36,15 +37,20 @@ impl Address {
             |part: &str| percent_decode_str(part).decode_utf8().map(String::from).map_err(|_| "write `%` as %25");
         let (path, host) = (decoded(url.path())?, url.host_str().unwrap_or_default().trim_matches(['[', ']']));
         match (url.scheme(), host.is_empty()) {
-            ("sftp", false) if url.username().is_empty() => Err(format!("the user is missing; {FORMS}")),
-            ("sftp", false) => {
+            ("sftp" | "ftps", false) if url.username().is_empty() => Err(format!("the user is missing; {FORMS}")),
+            (scheme @ ("sftp" | "ftps"), false) => {
                 let directory = match path.as_str() {
                     "" | "/~" | "/~/" => ".",
                     path => path.strip_prefix("/~/").unwrap_or(path),
                 };
-                let (user, port) = (decoded(url.username())?, url.port().unwrap_or(22));
-                Ok(Self::Sftp { user, host: host.to_lowercase(), port, directory: directory.to_owned() })
+                let (user, host, directory) = (decoded(url.username())?, host.to_lowercase(), directory.to_owned());
+                Ok(if scheme == "sftp" {
+                    Self::Sftp { user, host, port: url.port().unwrap_or(22), directory }
+                } else {
+                    Self::Ftps { user, host, port: url.port(), directory }
+                })
             }
+            ("ftp" | "ftpes", _) => Err("plain FTP is never used; for FTP over TLS, write ftps://".to_owned()),
             ("s3", false) if url.port().is_some() => {
                 Err("name only the bucket here, and its store with --store".to_owned())
             }

@@ -103,7 +103,7 @@ impl Interview<'_> {
     fn choices(&self, failed: Step) -> Vec<Choice> {
         let mut choices = failed.choices();
         choices.retain(|choice| match choice {
-            Choice::Change(Step::Login) => self.endpoint.is_sftp(),
+            Choice::Change(Step::Login) => self.endpoint.has_login(),
             Choice::Change(Step::Database | Step::Query) => self.draft.file.has_query(),
             _ => true,
         });

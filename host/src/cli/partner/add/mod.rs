@@ -9,6 +9,7 @@ mod bundle;
 mod contract;
 mod endpoint;
 mod file;
+mod ftps;
 mod interview;
 mod keeping;
 mod prompt;
