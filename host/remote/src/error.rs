@@ -82,11 +82,11 @@ impl RemoteError {
         matches!(self, Self::Refused { .. })
     }
 
-    /// The file is too large for one request, so nothing was sent.
+    /// The file is too large for the store, so nothing was sent.
     pub(crate) fn too_large(bytes: u64, largest: u64) -> Self {
         Self::NotSent {
             why: format!(
-                "the file has {bytes} bytes, but this store accepts at most {largest} in one request; split the export into smaller files, or agree on another place with the partner"
+                "the file has {bytes} bytes, but this store accepts at most {largest}; split the export into smaller files, or agree on another place with the partner"
             ),
         }
     }

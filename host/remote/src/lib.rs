@@ -15,6 +15,7 @@
 //! Not promised: that a server has done what it confirms. A caller that needs to know observes the name afterwards.
 
 mod account;
+mod azure;
 mod check;
 mod directory;
 mod error;
@@ -41,6 +42,7 @@ pub use account::written::{SettingFault, WrittenBucket, WrittenProxy, WrittenSec
 pub use check::findings::{Finding, FindingInputs, FindingStatus, contradictions, contradicts_read_back, findings};
 pub use check::folders::CheckFolders;
 pub use check::form::{OPENING_TERMS, choose_form, choose_form_in};
+pub use check::parts::check_parts;
 pub use check::proof::{ScratchNames, ServerProof, TrialResult, prove};
 pub use check::run::{CheckPlan, CheckResult, ServerVisibility, check_server};
 pub use error::{ConnectError, CreateError, Refusal, RemoteError};

@@ -16,6 +16,7 @@ const TRANSPORTS: &[TransportKind] = &[
     TransportKind::of::<crate::ftps::settings::WrittenFtps>(),
     TransportKind::of::<crate::directory::account::WrittenDirectory>(),
     TransportKind::of::<crate::objects::account::WrittenStore>(),
+    TransportKind::of::<crate::azure::account::WrittenContainer>(),
 ];
 
 /// Every key of every transport, each once.

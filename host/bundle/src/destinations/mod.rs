@@ -110,7 +110,7 @@ pub fn parse(text: &str, shared: &BundleFacts<'_>) -> Result<Vec<DestinationEntr
 }
 
 /// Keys under which people are likely to paste a secret.
-const INLINE_SECRETS: [&str; 11] = [
+const INLINE_SECRETS: &[&str] = &[
     "password",
     "passphrase",
     "passwd",
@@ -122,6 +122,8 @@ const INLINE_SECRETS: [&str; 11] = [
     "access_key_id",
     "secret_key",
     "secret_access_key",
+    "account_key",
+    "sas_token",
 ];
 
 fn refuse_inline_secrets(document: &Document<'_>) -> Result<(), DocumentError> {
@@ -134,7 +136,7 @@ fn refuse_inline_secrets(document: &Document<'_>) -> Result<(), DocumentError> {
             let key: &str = key.get_ref().as_ref();
             if INLINE_SECRETS.contains(&key) {
                 let what = format!(
-                    "`{key}` would put a secret into this file: put it into a separate file that only the service can read, and set key_file or password_file (for a key's passphrase, passphrase_file; for an object store, access_key_file and secret_key_file); or use an environment variable with key_env or password_env (access_key_env and secret_key_env)"
+                    "`{key}` would put a secret into this file: put it into a separate file that only the service can read, and set key_file or password_file (for a key's passphrase, passphrase_file; for an object store, access_key_file and secret_key_file; for Azure, sas_token_file or account_key_file); or use an environment variable with key_env or password_env (access_key_env and secret_key_env)"
                 );
                 return Err(at.fault(&[key], what));
             }

@@ -142,6 +142,7 @@ fn each_fault_is_told_with_its_line_and_fix_and_without_the_value() {
     let keys = |list: &str| ONE.replace("['SHA256:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA']", list);
     let ftps =
         OUTBOX.replace("path = '/srv/outbox'", "ftps_host = 'h'\nuser = 'u'\ndirectory = '.'\npassword_env = 'P'");
+    let azure = OUTBOX.replace("path = '/srv/outbox'", "container = 'inbox'\naccount = 'acme'\nsas_token_env = 'T'");
     let cases: &[(String, usize, &str)] = &[
         (String::new(), 1, "`destination` is missing"),
         (format!("{ONE}password = 'hunter2'\n"), 10, "password_file"),
@@ -193,6 +194,11 @@ fn each_fault_is_told_with_its_line_and_fix_and_without_the_value() {
         (format!("{OUTBOX}region = 'hunter2'\n"), 6, "`region` is for an object store"),
         (format!("{BUCKET}secret_key = 'hunter2'\n"), 10, "secret_key_file"),
         (format!("{BUCKET}host = 'hunter2'\n"), 5, "`bucket`"),
+        (format!("{BUCKET}part_mib = 4\n"), 10, "from 5 to 4000"),
+        (format!("{azure}sas_token = 'hunter2'\n"), 8, "sas_token_file"),
+        (format!("{azure}account_key_env = 'hunter2'\n"), 5, "exactly one of sas_token_file"),
+        (format!("{azure}store = 'https://acme.example/inbox?sig=hunter2'\n"), 8, "only the account's name"),
+        (azure.replace("'acme'", "'hunter2.blob.example'"), 6, "just the storage account's name"),
         (format!("{BUCKET}port = 22\n"), 10, "`port` is for an SFTP server"),
         (format!("{BUCKET}access_key_file = 'hunter2'\n"), 5, "keep either access_key_file"),
         (BUCKET.replace("secret_key_file = 'secret_key'\n", ""), 5, "secret_key_file or secret_key_env"),

@@ -111,7 +111,7 @@ pub async fn setup(
 }
 
 impl From<AccountKey> for KeyFacts {
-    fn from(AccountKey { purpose, fingerprint, kept_in, problem }: AccountKey) -> Self {
+    fn from(AccountKey { purpose, fingerprint, kept_in, expires_at, problem }: AccountKey) -> Self {
         let purpose = match purpose {
             AccountKeyPurpose::Host => KeyPurpose::Host,
             AccountKeyPurpose::KnownHosts => KeyPurpose::KnownHosts,
@@ -120,7 +120,7 @@ impl From<AccountKey> for KeyFacts {
             AccountKeyPurpose::NextLogin => KeyPurpose::NextLogin,
             AccountKeyPurpose::Password => KeyPurpose::Password,
         };
-        Self { kept_in, problem, ..Self::new(purpose, fingerprint) }
+        Self { kept_in, problem, expires_at: expires_at.map(Timestamp), ..Self::new(purpose, fingerprint) }
     }
 }
 

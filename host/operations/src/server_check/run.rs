@@ -114,6 +114,8 @@ enum Reached {
     Proven {
         facts: ServerFacts,
         check: Box<remote::CheckResult>,
+        /// The trial of an upload in parts, if the bundle allows a file that needs one.
+        parts: Option<Finding>,
     },
 }
 
@@ -131,10 +133,18 @@ async fn reach(destination: &Destination, manifest: &Manifest) -> Reached {
     };
     let facts = session.server().clone();
     let plan = destination.check_plan(manifest);
-    let checked = remote::check_server(&session, &scratch, &plan, &CancellationToken::new()).await;
+    let checked = async {
+        let check = remote::check_server(&session, &scratch, &plan, &CancellationToken::new()).await?;
+        let mut parts = None;
+        if session.capabilities().sends_in_parts(manifest.limits.output_bytes()) {
+            parts = Some(remote::check_parts(&session, &scratch, &manifest.contract).await?);
+        }
+        Ok::<_, remote::RemoteError>((check, parts))
+    }
+    .await;
     session.close().await;
     match checked {
-        Ok(check) => Reached::Proven { facts, check: Box::new(check) },
+        Ok((check, parts)) => Reached::Proven { facts, check: Box::new(check), parts },
         Err(error) if !error.is_refusal() => {
             Reached::Nothing { problem: format!("the check was interrupted: {error}"), again: true }
         }
@@ -179,7 +189,7 @@ fn finished(destination: &Destination, requested_by: String, reached: &Reached) 
     let (server, result) = match reached {
         Reached::Nothing { problem, .. } => (None, Err(problem.clone())),
         Reached::Server { facts, problem } => (Some(server(facts)?), Err(problem.clone())),
-        Reached::Proven { facts, check } => {
+        Reached::Proven { facts, check, .. } => {
             let (proof, seen) = (serde_json::to_value(&check.proof)?, serde_json::to_value(&check.seen)?);
             (Some(server(facts)?), Ok(ServerFindings { proof, seen }))
         }
@@ -200,7 +210,7 @@ fn report(
     let (server, seen, problem, findings) = match reached {
         Reached::Nothing { problem, .. } => (None, None, Some(problem), Vec::new()),
         Reached::Server { facts, problem } => (Some(facts), None, Some(problem), Vec::new()),
-        Reached::Proven { facts, check } => {
+        Reached::Proven { facts, check, parts } => {
             let mut found = findings(&FindingInputs {
                 banner: &facts.banner,
                 proof: &check.proof,
@@ -208,6 +218,7 @@ fn report(
                 contract: &manifest.contract,
                 one_folder: manifest.names.one_folder(),
             });
+            found.extend(parts);
             found.extend(remote::contradicts_read_back(&check.seen, manifest.limits.read_back_bytes()));
             found.extend(state.as_ref().and_then(|state| vanished_delivery(state, manifest)));
             found.extend(manifest.notes().into_iter().map(|sentence| Finding {

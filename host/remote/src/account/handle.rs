@@ -11,6 +11,7 @@ use toml::de::DeTable;
 use crate::account::access::{Access, PasswordMethods};
 use crate::account::endpoint::{DirectoryEndpoint, Endpoint};
 use crate::objects::account::BucketAccount;
+use crate::objects::parts::PartSize;
 use crate::sftp::account::SftpAccount;
 use crate::transport::connector::{AccountFacts, AccountKey, Connector};
 use crate::transport::settings::SettingsError;
@@ -41,7 +42,7 @@ impl Account {
                 Arc::new(SftpAccount { endpoint, access, password_methods: PasswordMethods::default() })
             }
             Endpoint::Directory(endpoint) => Arc::new(endpoint),
-            Endpoint::Objects(endpoint) => Arc::new(BucketAccount { endpoint, access }),
+            Endpoint::Objects(endpoint) => Arc::new(BucketAccount { endpoint, access, part_size: PartSize::default() }),
         })
     }
 

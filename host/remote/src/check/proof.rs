@@ -108,6 +108,8 @@ pub struct ScratchNames {
     trial: [String; 6],
     /// The file on which [`crate::ServerVisibility`] is observed before the proof.
     pub(crate) visibility: String,
+    /// The file of [`crate::check_parts`].
+    pub(crate) parts: String,
 }
 
 impl ScratchNames {
@@ -131,6 +133,7 @@ impl ScratchNames {
         Ok(Self {
             trial: [mint(first)?, mint(second)?, mint(third)?, mint(fourth)?, mint(fifth)?, another(first)?],
             visibility: another(second)?,
+            parts: another(third)?,
         })
     }
 }

@@ -231,10 +231,6 @@ fn refusal_as_result(error: RemoteError) -> Result<TrialResult, RemoteError> {
 
 fn with_create_hint(session: &Session, error: RemoteError) -> RemoteError {
     let RemoteError::Refused { code: code @ Some(_), text } = error else { return error };
-    let hint = if session.capabilities().creates_whole {
-        "; a bucket's rules may demand `acl`, `encryption` or `checksum`"
-    } else {
-        ""
-    };
+    let hint = session.capabilities().create_advice.map_or_else(String::new, |advice| format!("; {advice}"));
     RemoteError::Refused { code, text: format!("{text} (asked to create a file{hint})") }
 }

@@ -7,7 +7,9 @@ use async_trait::async_trait;
 use serde::Deserialize;
 use waybill_rules::job::names::check_name;
 
-use super::session::Session;
+use super::parts::PartSize;
+use super::s3::S3Api;
+use super::session::ObjectsTransport;
 use crate::account::access::{Access, RoleSource};
 use crate::account::endpoint::{Endpoint, ObjectsEndpoint};
 use crate::account::written::{SettingFault, WrittenBucket, WrittenProxy, WrittenSecret};
@@ -37,6 +39,7 @@ pub(crate) struct WrittenStore {
     encryption: Option<String>,
     kms_key: Option<String>,
     content_type: Option<String>,
+    part_mib: Option<u32>,
     ca_file: Option<PathBuf>,
     proxy: Option<String>,
     proxy_password_file: Option<PathBuf>,
@@ -47,6 +50,7 @@ pub(crate) struct WrittenStore {
 pub(crate) struct BucketAccount {
     pub endpoint: ObjectsEndpoint,
     pub access: Access,
+    pub part_size: PartSize,
 }
 
 impl Settings for WrittenStore {
@@ -72,7 +76,7 @@ impl Settings for WrittenStore {
         let password = WrittenSecret::new(self.proxy_password_file.as_deref(), self.proxy_password_env.as_deref());
         let proxy = WrittenProxy { address: self.proxy.as_deref(), password }.read(bundle)?;
         let access = Access { proxy, bucket: keys.options(bundle)?, ..Access::default() };
-        Ok(Arc::new(BucketAccount { endpoint, access }))
+        Ok(Arc::new(BucketAccount { endpoint, access, part_size: PartSize::read(self.part_mib)? }))
     }
 }
 
@@ -117,7 +121,10 @@ impl Connector for BucketAccount {
     }
 
     async fn open(&self, limits: &SessionLimits) -> Result<Arc<dyn Transport>, ConnectError> {
-        Ok(Arc::new(Session::open(&self.endpoint, &self.access, limits).await?))
+        let api = S3Api::new(&self.endpoint, &self.access, limits)?;
+        ObjectsTransport::new(api.client.clone(), Box::new(api), &self.endpoint.prefix, self.part_size)
+            .open(limits)
+            .await
     }
 
     fn as_endpoint(&self) -> Option<(Endpoint, Access)> {

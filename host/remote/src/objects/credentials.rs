@@ -61,19 +61,8 @@ impl Credentials {
 }
 
 fn keys(id: &SecretRef, secret: &SecretRef, token: Option<&SecretRef>) -> Result<AwsCredential, ConnectError> {
-    Ok(AwsCredential { key_id: read_key(id)?, secret_key: read_key(secret)?, token: token.map(read_key).transpose()? })
-}
-
-/// Reads a key, without the white space that an editor may have added around it.
-fn read_key(secret: &SecretRef) -> Result<String, ConnectError> {
-    let text = secret.read()?.trim().to_owned();
-    if text.chars().all(|c| c.is_ascii_graphic()) {
-        return Ok(text);
-    }
-    Err(ConnectError::SecretMissing {
-        secret: secret.clone(),
-        why: "a key has no spaces or line breaks, but this has; put only the key there".to_owned(),
-    })
+    let token = token.map(SecretRef::read_word).transpose()?;
+    Ok(AwsCredential { key_id: id.read_word()?, secret_key: secret.read_word()?, token })
 }
 
 /// Builds the provider for exactly this source. A missing variable is an error, because the library would otherwise

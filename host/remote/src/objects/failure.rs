@@ -9,7 +9,7 @@ use crate::transport::readable::excerpt;
 
 /// Why a request failed. It passes through the library `object_store` inside that library's error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum RequestFailure {
+pub(crate) enum RequestFailure {
     /// No byte of the request left.
     #[error("{0}")]
     NotSent(String),
@@ -27,9 +27,9 @@ pub(super) enum RequestFailure {
 /// A store's reply with an error status. Its texts are shortened.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{status} {code}{}{message}", if message.is_empty() { "" } else { ": " })]
-pub(super) struct ErrorReply {
+pub(crate) struct ErrorReply {
     pub status: u16,
-    /// S3's name of the error. It is empty if the reply had no body.
+    /// The store's name of the error. It is empty if the reply had no body.
     pub code: String,
     pub message: String,
 }
@@ -40,16 +40,30 @@ impl From<DialError> for RequestFailure {
     }
 }
 
+impl RequestFailure {
+    pub(super) fn classify(&self) -> RemoteError {
+        match self {
+            Self::NotSent(why) | Self::Misconfigured(why) => RemoteError::NotSent { why: why.clone() },
+            Self::Interrupted(why) => RemoteError::Unknown { why: why.clone() },
+            Self::Reply(reply) => classify_reply(reply),
+        }
+    }
+}
+
 impl ErrorReply {
-    /// Reads S3's error document, if there is one.
+    /// Reads the store's error document, if there is one.
     pub(super) fn read(status: u16, body: &[u8]) -> Self {
         let text = String::from_utf8_lossy(body);
-        let of = |tag: &str| {
-            let found = text.split_once(&format!("<{tag}>")).and_then(|(_, rest)| rest.split_once('<'));
-            found.map_or_else(String::new, |(text, _)| excerpt(text))
-        };
-        Self { status, code: of("Code"), message: of("Message") }
+        let of = |tag: &str| element(&text, tag).unwrap_or_default();
+        // Azure ends each message with the request's id and time, which would make equal failures look different.
+        let message = of("Message").split("\nRequestId:").next().unwrap_or_default();
+        Self { status, code: excerpt(of("Code")), message: excerpt(message) }
     }
+}
+
+/// The text of the first XML element with this tag, as it is written.
+pub(super) fn element<'a>(document: &'a str, tag: &str) -> Option<&'a str> {
+    Some(document.split_once(&format!("<{tag}>"))?.1.split_once('<')?.0)
 }
 
 /// The failure inside an error of the library, or `None` if the library itself raised the error.
@@ -66,11 +80,7 @@ pub(super) fn request_failure(error: &object_store::Error) -> Option<&RequestFai
 
 pub(super) fn classify(error: &object_store::Error) -> RemoteError {
     match (request_failure(error), error) {
-        (Some(RequestFailure::NotSent(why) | RequestFailure::Misconfigured(why)), _) => {
-            RemoteError::NotSent { why: why.clone() }
-        }
-        (Some(RequestFailure::Interrupted(why)), _) => RemoteError::Unknown { why: why.clone() },
-        (Some(RequestFailure::Reply(reply)), _) => classify_reply(reply),
+        (Some(failure), _) => failure.classify(),
         (None, object_store::Error::InvalidPath { source }) => {
             RemoteError::Invalid { why: format!("an object cannot have this name: {source}") }
         }
@@ -82,10 +92,13 @@ pub(super) fn classify(error: &object_store::Error) -> RemoteError {
 
 fn classify_reply(reply: &ErrorReply) -> RemoteError {
     let kind = match (reply.status, reply.code.as_str()) {
-        (404, "NoSuchKey") => Refusal::Absent,
+        (404, "NoSuchKey" | "BlobNotFound") => Refusal::Absent,
+        // Some stores report a failed condition with 304, as they would for a read. Azure has a 403 for a credential
+        // that may only create.
+        (412 | 304, _) | (409, "BlobAlreadyExists") | (403, "UnauthorizedBlobOverwrite") => Refusal::Exists,
+        (507, "XMinioStorageFull") => Refusal::DiskFull,
+        (400, "XMinioAdminBucketQuotaExceeded") | (403, "QuotaExceeded") => Refusal::QuotaExceeded,
         (401 | 403, _) => Refusal::Denied,
-        // Some stores report a failed condition with 304, as they would for a read.
-        (412 | 304, _) => Refusal::Exists,
         // The store does not support the method, a header or an option, and did not try the request.
         (405 | 501, _)
         | (
@@ -129,6 +142,8 @@ mod tests {
             (403, "AccessDenied"),
             (409, "ConditionalRequestConflict"),
             (400, "BadDigest"),
+            (404, "ContainerNotFound"),
+            (507, "XMinioStorageFull"),
         ] {
             let error = classified(status, code);
             assert!(error.is_refusal() && !error.says_absent(), "{error}");

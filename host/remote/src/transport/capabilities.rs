@@ -16,6 +16,10 @@ pub struct Capabilities {
     pub reliable_create: bool,
     /// The size limit of a file, if there is one.
     pub largest_bytes: Option<u64>,
+    /// A file with more bytes is uploaded in parts, and created by another kind of request than the server check tries.
+    pub parts_above: Option<u64>,
+    /// What to look at if the server refuses to create a file.
+    pub create_advice: Option<&'static str>,
     /// The files are in a directory of this machine, where a rename takes one step.
     pub is_local: bool,
     /// The session is recorded or replayed, so the host must make the same requests each time.
@@ -31,6 +35,10 @@ pub enum Support {
 }
 
 impl Capabilities {
+    pub fn sends_in_parts(&self, bytes: u64) -> bool {
+        self.parts_above.is_some_and(|most| bytes > most)
+    }
+
     /// A server with folders, which offers every request.
     pub(crate) const FOLDERS: Self = Self {
         hard_links: Support::Offered,
@@ -39,6 +47,8 @@ impl Capabilities {
         creates_whole: false,
         reliable_create: true,
         largest_bytes: None,
+        parts_above: None,
+        create_advice: None,
         is_local: false,
         is_recorded: false,
     };

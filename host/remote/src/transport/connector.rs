@@ -81,6 +81,7 @@ pub struct AccountKey {
     pub fingerprint: Option<String>,
     /// The file or variable that holds it.
     pub kept_in: Option<String>,
+    pub expires_at: Option<time::OffsetDateTime>,
     /// Why it cannot be used.
     pub problem: Option<String>,
 }
@@ -98,7 +99,7 @@ pub enum AccountKeyPurpose {
 
 impl AccountKey {
     pub(crate) const fn new(purpose: AccountKeyPurpose) -> Self {
-        Self { purpose, fingerprint: None, kept_in: None, problem: None }
+        Self { purpose, fingerprint: None, kept_in: None, expires_at: None, problem: None }
     }
 }
 

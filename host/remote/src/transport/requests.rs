@@ -58,6 +58,11 @@ pub(crate) trait Transport: Lifecycle {
     /// existing name.
     async fn create(&self, name: &str, file: NewFile) -> Result<(), CreateError>;
 
+    /// Creates a file in the way that those above [`Capabilities::parts_above`] take, whatever its size.
+    async fn create_in_parts(&self, name: &str, file: NewFile) -> Result<(), CreateError> {
+        self.create(name, file).await
+    }
+
     /// Reads at most `most` bytes from `offset`.
     async fn read(&self, name: &str, offset: u64, most: u32) -> Result<Vec<u8>, RemoteError>;
 

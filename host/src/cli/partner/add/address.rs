@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-const FORMS: &str = "write sftp://USER@HOST[:PORT]/DIRECTORY, ftps://USER@HOST[:PORT]/DIRECTORY, s3://BUCKET/PREFIX, or a directory's path";
+const FORMS: &str = "write sftp://USER@HOST[:PORT]/DIRECTORY, ftps://USER@HOST[:PORT]/DIRECTORY, s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, or a directory's path";
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Address {
@@ -13,6 +13,7 @@ pub(super) enum Address {
     Ftps { user: String, host: String, port: Option<u16>, directory: String },
     Directory(PathBuf),
     Bucket { bucket: String, prefix: String },
+    Container { container: String, prefix: String },
 }
 
 impl Address {
@@ -55,6 +56,16 @@ impl Address {
                 Err("name only the bucket here, and its store with --store".to_owned())
             }
             ("s3", false) => Ok(Self::Bucket { bucket: host.to_owned(), prefix: path.trim_matches('/').to_owned() }),
+            ("az", false) if url.port().is_some() || host.contains('.') || !url.username().is_empty() => {
+                Err("name only the container here, as in az://CONTAINER/PREFIX, and its account with --account"
+                    .to_owned())
+            }
+            ("az", false) => {
+                Ok(Self::Container { container: host.to_owned(), prefix: path.trim_matches('/').to_owned() })
+            }
+            ("gs", _) => {
+                Err("Google Cloud Storage is not supported; ask the partner for another way to deliver".to_owned())
+            }
             ("file", true) => Ok(Self::Directory(path.into())),
             _ => Err(FORMS.to_owned()),
         }

@@ -9,6 +9,7 @@ use waybill_remote::{ConnectError, SessionLimits};
 
 use super::access::{AccessOptions, Entries, absolute};
 use super::address::Address;
+use super::azure::AzureOptions;
 use super::ftps::FtpsOptions;
 use super::prompt::{Prompt, any_text, existing_file, yes_or_no};
 use crate::cli::arguments::UsageError;
@@ -18,7 +19,7 @@ pub(super) const KEY_FILE: &str = "login.key";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct EndpointOptions {
-    /// `sftp://USER@HOST[:PORT]/DIRECTORY`, `ftps://USER@HOST[:PORT]/DIRECTORY`, `s3://BUCKET/PREFIX`, or a directory.
+    /// `sftp://USER@HOST[:PORT]/DIRECTORY`, `ftps://USER@HOST[:PORT]/DIRECTORY`, `s3://BUCKET/PREFIX`, `az://CONTAINER/PREFIX`, or a directory.
     ///
     /// Write `/~/DIRECTORY` for a directory below the login's own.
     #[arg(long, value_name = "ADDRESS")]
@@ -50,7 +51,7 @@ pub(super) struct EndpointOptions {
     /// Bucket: its region.
     #[arg(long)]
     region: Option<String>,
-    /// Bucket: the address of a store other than Amazon's.
+    /// Bucket or Azure: the address of a store other than Amazon's or Azure's public one.
     #[arg(long, value_name = "URL")]
     store: Option<String>,
     /// Bucket: the file with the access key [default: the variable `AWS_ACCESS_KEY_ID`].
@@ -59,6 +60,13 @@ pub(super) struct EndpointOptions {
     /// Bucket: the file with the secret key [default: the variable `AWS_SECRET_ACCESS_KEY`].
     #[arg(long, value_name = "FILE", requires = "access_key_file")]
     secret_key_file: Option<PathBuf>,
+    #[command(flatten)]
+    azure: AzureOptions,
+    /// Bucket or Azure: send a file that is larger than this in parts of this size.
+    ///
+    /// Without it, only a file that is too large for one request is sent in parts.
+    #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(5..=4000))]
+    part_mib: Option<u32>,
     /// The certificate of the authority that signed the server's, if this machine does not trust it.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
@@ -73,7 +81,7 @@ impl EndpointOptions {
     /// Completes the address, and the host key or certificate of a server.
     pub async fn ask_for_address(&mut self, prompt: Prompt, may_connect: bool) -> anyhow::Result<()> {
         if self.to.is_none() {
-            let question = "Where do the files go? (sftp://USER@HOST/DIRECTORY, ftps://USER@HOST/DIRECTORY, s3://BUCKET/PREFIX, or a directory)";
+            let question = "Where do the files go? (sftp://USER@HOST/DIRECTORY, ftps://USER@HOST/DIRECTORY, s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, or a directory)";
             let parse = |text: &str| Address::parse(text).map(|_| text.to_owned());
             self.to = Some(prompt.require(question, "there is no address; use --to", parse)?);
             if !self.has_login() {
@@ -112,6 +120,7 @@ impl EndpointOptions {
                 let missing = "a bucket needs --region or --store";
                 self.region = Some(prompt.require("In which AWS region is the bucket?", missing, any_text)?);
             }
+            Address::Container { .. } => self.azure.complete(prompt)?,
             Address::Directory(_) | Address::Bucket { .. } => {}
         }
         Ok(())
@@ -176,6 +185,7 @@ impl EndpointOptions {
 
     pub fn forget_address(&mut self) {
         self.to = None;
+        self.azure = AzureOptions::default();
         self.region.take_if(|_| self.store.is_none());
     }
 
@@ -226,6 +236,9 @@ impl EndpointOptions {
                     ("directory", directory.into()),
                 ]
             }
+            Address::Container { container, prefix } => {
+                vec![("container", container.into()), ("prefix", prefix.into())]
+            }
             Address::Bucket { bucket, prefix } => {
                 let mut entries = vec![("bucket", bucket.into()), ("prefix", prefix.into())];
                 if self.access_key_file.is_none() && self.access.role.is_none() {
@@ -236,6 +249,8 @@ impl EndpointOptions {
             }
         };
         entries.extend(self.ftps.entries(ftps.as_ref()));
+        entries.extend(self.azure.entries()?);
+        entries.extend(self.part_mib.map(|mib| ("part_mib", i64::from(mib).into())));
         entries.extend(self.host_key.clone().map(|key| ("host_keys", vec![key].into())));
         entries.extend(self.new_key.map(|_| ("key_file", KEY_FILE.into())));
         for (key, text) in [
@@ -305,6 +320,7 @@ pub(super) fn in_terms_of_options(problem: &str) -> String {
         ("a staging folder", "--temporary-name 'FOLDER/{attempt}.part'"),
         ("`pinned_certificates", "--pinned-certificate"),
         ("`implicit_tls", "--implicit-tls"),
+        ("`account`", "--account, --to and --store"),
         ("`fsync", "--no-fsync"),
         ("jump host", "--jump and its options"),
         ("the proxy", "--proxy"),

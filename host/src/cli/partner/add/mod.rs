@@ -5,6 +5,7 @@
 
 mod access;
 mod address;
+mod azure;
 mod bundle;
 mod contract;
 mod endpoint;
