@@ -4,7 +4,8 @@
 #   tests/setup.sh            packages that are missing, then the partners' servers and the plugins
 #   tests/setup.sh packages   only the packages: installs them as root, else says what to install
 #   tests/setup.sh plugins    only the plugins, into target/plugins
-#   tests/setup.sh servers    only the servers that are Python packages, and those for FTPS, into target/servers
+#   tests/setup.sh servers    only the servers that are Python packages, those for FTPS, and Azurite, into target/servers
+#   tests/setup.sh stores     only SeaweedFS and MinIO, into target/servers; it needs micromamba
 #   tests/setup.sh tools      only the linters, the fuzzer and the provider of sign-ins, into target/tools
 #   tests/setup.sh bench      only the benchmarks' peers, into target/bench
 #   tests/setup.sh downloads  all that CI downloads, and the plugins in JavaScript and Python; it needs micromamba
@@ -154,18 +155,32 @@ ftp_servers() {
     touch "$directory/complete"
 }
 
-seaweedfs() {
+servers() {
+    python_packages servers
+    ftp_servers
+    node_packages servers
+}
+
+stores() {
     local programs
+    mkdir -p target/servers
     programs=$(conda_package seaweedfs 4.18)
     ln -sfn "$programs" target/servers/seaweedfs
+    programs=$(conda_package minio-server 2025.01.20)
+    ln -sfn "$programs" target/servers/minio
 }
 
 tools() {
     python_packages "$1"
+    node_packages "$1"
+    cp --update "tests/$1"/*.js "target/$1/node"
+}
+
+node_packages() {
     local directory=target/$1/node
     mkdir -p "$directory"
     # Only what has changed, because running tests may be reading these files.
-    cp --update "tests/$1"/{*.js,package*.json} "$directory"
+    cp --update "tests/$1"/package*.json "$directory"
     ln -sf "$(PATH=$PWD/target/node:$PATH node --print process.execPath)" "$directory/node"
     if cmp -s "tests/$1/package-lock.json" "$directory/complete"; then return; fi
     step "installing tests/$1/package.json into $directory"
@@ -195,12 +210,11 @@ cargo_deny() {
 
 # Nothing here calls Cargo, so it can run beside a build.
 downloads() {
-    python_packages servers
-    ftp_servers
     plugins/build-interpreted.sh target/plugins
+    servers
     tools tools
     tools bench
-    seaweedfs
+    stores
     newest_postgres >/dev/null
     cargo_deny >/dev/null
 }
@@ -346,11 +360,11 @@ schema() {
 }
 
 case "${1:-all}" in
-    all) packages; python_packages servers; ftp_servers; plugins; tools tools ;;
+    all) packages; plugins; servers; tools tools ;;
     packages) packages ;;
     plugins) plugins ;;
-    servers) python_packages servers; ftp_servers ;;
-    seaweedfs) seaweedfs ;;
+    servers) servers ;;
+    stores) stores ;;
     tools | bench) tools "$1" ;;
     downloads) downloads ;;
     cargo-deny) cargo_deny ;;
@@ -360,5 +374,5 @@ case "${1:-all}" in
     stop) stop_services ;;
     clean) clean_services ;;
     schema) schema ;;
-    *) fail "unknown: $1 (packages, plugins, servers, tools, bench, downloads, cargo-deny, newest, mysql, seaweedfs, services, stop, clean, schema, or nothing for all set-up)" ;;
+    *) fail "unknown: $1 (packages, plugins, servers, tools, bench, downloads, cargo-deny, newest, mysql, stores, services, stop, clean, schema, or nothing for all set-up)" ;;
 esac

@@ -93,6 +93,7 @@ async fn a_listing_has_the_wanted_names(place: &impl Place, session: &Session) -
         Ok(names)
     };
     assert_eq!(listed("in", "k", 10).await?, ["in/k1.csv", "in/k2.csv"]);
+    assert_eq!(listed("in", "k1.csv", 10).await?, ["in/k1.csv"]);
     assert_eq!(listed("in", ".", 10).await?, ["in/.k4.csv"]);
     assert_eq!(listed("in", "", 2).await?.len(), 2);
     assert_eq!(listed(".", "k", 10).await?, ["k 1.ack"]);

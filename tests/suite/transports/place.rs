@@ -10,7 +10,7 @@ use waybill_tests::in_process_host::Task;
 use waybill_tests::object_store::PREFIX;
 use waybill_tests::proxy::{Fault, Moment};
 use waybill_tests::sftp_server::Gate;
-use waybill_tests::{InProcessHost, Moto, ObjectStore, Plan, Proxy, wait};
+use waybill_tests::{InProcessHost, Moto, ObjectStore, Plan, Proxy, RealStore, wait};
 
 use crate::delivery::LONG;
 pub use crate::settling::{COMPLETED as DELIVERED, NOT_DELIVERED, UNKNOWN};
@@ -124,6 +124,24 @@ impl Place for Moto {
 
     fn read(&self, name: &str) -> anyhow::Result<Option<Vec<u8>>> {
         Moto::read(self, name).map(Some)
+    }
+
+    fn write(&self, name: &str, content: &[u8]) -> anyhow::Result<()> {
+        self.put(name, content)
+    }
+}
+
+impl Place for RealStore {
+    fn lines(&self) -> String {
+        self.place()
+    }
+
+    fn names(&self) -> anyhow::Result<Vec<String>> {
+        RealStore::names(self)
+    }
+
+    fn read(&self, name: &str) -> anyhow::Result<Option<Vec<u8>>> {
+        RealStore::read(self, name).map(Some)
     }
 
     fn write(&self, name: &str, content: &[u8]) -> anyhow::Result<()> {

@@ -245,6 +245,10 @@ impl Inner {
             let text = body_start(response.into_body(), self.limits.request).await;
             return Err(RequestFailure::Reply(ErrorReply::read(status.as_u16(), &text)));
         }
+        // Azurite replies so to a range that begins at the end of a blob.
+        if status == 206 && response.headers().get(CONTENT_LENGTH).is_some_and(|length| length == "0") {
+            return Err(RequestFailure::Reply(ErrorReply::read(416, &[])));
+        }
         Ok(response.map(|body| {
             let lost = |why| HttpError::new(HttpErrorKind::Unknown, RequestFailure::Interrupted(why));
             if is_held_in_memory {

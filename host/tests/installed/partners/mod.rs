@@ -8,3 +8,4 @@ mod logins;
 mod outages;
 mod partner_add;
 mod server_table;
+mod stores;

@@ -40,6 +40,12 @@ pub async fn delivered_row(servers: &RealServers, server: &str, login: &str, ter
     assert_eq!(story.contains("weaker:"), terms.contains("mail"), "{story}");
     assert!(!servers.send(&name, &format!("{name}-taken")).await?.1);
     servers.ok(&format!("/usr/bin/cmp ask files/{name}-taken.dat"));
+    record_row(servers, server, &needs)
+}
+
+/// Fills the row of a server from the record of its delivery. `needs` are the options that it needed.
+pub fn record_row(servers: &RealServers, server: &str, needs: &[&str]) -> anyhow::Result<()> {
+    let name = partner_name(server);
     let recorded = |key: &str| {
         let sql = format!(
             "SELECT max(detail ->> '{key}') FROM export_attempt_events JOIN export_jobs job ON job.id = job_id WHERE delivery_key = '{name}'"

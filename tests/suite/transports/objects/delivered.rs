@@ -1,4 +1,4 @@
-//! Deliveries that only a bucket knows: many blocks in one request, or too many; a store that replaces; keys and addresses that are wrong.
+//! Deliveries that only a bucket knows: many blocks in one request, or too many for the store; a store that replaces; keys and addresses that are wrong.
 
 use waybill_remote::SessionLimits;
 use waybill_rules::job::status::Status;
@@ -23,9 +23,9 @@ async fn a_file_of_many_blocks_arrives_as_it_was_built() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_file_larger_than_one_request_carries_is_refused_before_the_fence_and_nothing_of_it_is_sent()
--> anyhow::Result<()> {
-    assert_eq!(SessionLimits::default().largest_object, 5 << 30, "S3's own bound");
+async fn a_file_larger_than_the_store_takes_is_refused_before_the_fence_and_nothing_of_it_is_sent() -> anyhow::Result<()>
+{
+    assert_eq!(SessionLimits::default().largest_object, 5 << 40);
     let limits = SessionLimits { largest_object: 1000, ..SessionLimits::default() };
     let bucket = Bucket::new(Plan { limits, ..Plan::default() }).await?;
     waybill_tests::cap_resources()?;
@@ -34,7 +34,7 @@ async fn a_file_larger_than_one_request_carries_is_refused_before_the_fence_and_
     let job = bucket.host.until_ended(id).await?;
     assert_eq!(stands(&job), NOT_DELIVERED);
     let bytes = job.expected.map_or(0, |expected| expected.bytes);
-    let words = format!("the file has {bytes} bytes, but this store accepts at most 1000 in one request; split");
+    let words = format!("the file has {bytes} bytes, but this store accepts at most 1000; split");
     let evidence = serde_json::to_string(&bucket.evidence(id).await?)?;
     assert!(bytes > 1000 && evidence.contains(&words), "{evidence}");
     assert_eq!((job.publish_intended_at, bucket.published(id).await?), (None, None));

@@ -4,6 +4,7 @@ mod delivered;
 mod hostile;
 mod interrupted;
 mod moto;
+mod real_stores;
 mod session;
 mod tls;
 

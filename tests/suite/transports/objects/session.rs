@@ -144,7 +144,7 @@ async fn fen_09_a_create_that_is_not_answered_ends_the_session_and_is_the_only_o
 }
 
 #[tokio::test]
-async fn what_one_request_cannot_carry_is_not_begun() -> anyhow::Result<()> {
+async fn a_file_above_the_limit_is_not_begun() -> anyhow::Result<()> {
     let store = ObjectStore::start().await?;
     let limits = SessionLimits { largest_object: 3, ..SessionLimits::default() };
     let session = Session::connect(&of(&store, ""), &limits).await?;
