@@ -1,4 +1,5 @@
 //! What version 0.2.0 exported as `waybill::attempt`.
+#![expect(deprecated, reason = "the released sessions are deprecated for outside callers")]
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
 //! What version 0.2.0 exported as `waybill::delivery`.
+#![expect(deprecated, reason = "the released resources are deprecated for outside callers")]
 
 use std::time::Duration;
 
