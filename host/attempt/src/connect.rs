@@ -18,7 +18,8 @@ pub(super) async fn connect(context: &AttemptContext) -> Result<Session, Attempt
         biased;
         () = context.stop.token().cancelled() => Err(stopped(context, "connecting")),
         session = context.resources.sessions.checkout(context.destination.id, &account) => {
-            session.map_err(|error| AttemptEnd::Released(ReleaseReason::Partner(error)))
+            let session = session.map_err(|error| AttemptEnd::Released(ReleaseReason::Partner(error)))?;
+            Ok(session.for_delivery(&context.job.delivery_key))
         }
     }
 }
@@ -28,7 +29,7 @@ pub(super) async fn reconnect(context: &AttemptContext) -> Result<Session, Strin
     let account = context.destination.account();
     let connect = context.resources.sessions.checkout(context.destination.id, &account);
     match tokio::time::timeout(RECONNECT_TIMEOUT, connect).await {
-        Ok(session) => session.map_err(|error| error.to_string()),
+        Ok(session) => Ok(session.map_err(|error| error.to_string())?.for_delivery(&context.job.delivery_key)),
         Err(_) => Err(format!("no session to look with within {} s", RECONNECT_TIMEOUT.as_secs())),
     }
 }

@@ -50,6 +50,9 @@ pub async fn probe(
 
 /// Tests that the server accepts data, since one whose disk is full still allows a login.
 async fn write_scratch(session: &Session, names: &NamePatterns) -> Result<(), RemoteError> {
+    if session.capabilities().is_api {
+        return Ok(());
+    }
     let id = uuid::Uuid::new_v4().to_string();
     let parts = Parts { key: &id, attempt: &id, final_name: "" };
     let final_name = names.final_name.example(parts);

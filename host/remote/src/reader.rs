@@ -11,6 +11,7 @@ use crate::error::RemoteError;
 use crate::gate::quoted;
 use crate::names::Names;
 use crate::session::Session;
+use crate::transport::api::{ApiReply, ApiRequest, Call};
 
 /// The most entries in one listing, as the plugin interface promises.
 const MAX_ENTRIES: u32 = 1000;
@@ -118,6 +119,22 @@ impl Reader {
             self.read_final_name.store(read_before, Ordering::Relaxed);
         }
         read
+    }
+
+    /// Sends a request to one of the routes of an API that change nothing.
+    pub async fn ask(&self, route: &str, request: ApiRequest) -> Result<ApiReply, RemoteError> {
+        let transport = &self.session.transport;
+        let Some(route) = transport.routes().and_then(|routes| routes.look.get(route)) else {
+            return Err(RemoteError::forbidden(format!("{} is not a route under [api.look]", quoted(route))));
+        };
+        if !request.body.is_empty() {
+            return Err(RemoteError::forbidden("a request that only looks has no body"));
+        }
+        let known = [("key", self.names.key.clone()), ("name", self.names.final_name.clone())];
+        let call = Call::compose(route, &known, request, None)?;
+        let reply = self.unless_stopped(async { transport.call(call).await?.whole() }).await?;
+        self.request_failed.store(reply.says_unavailable() || reply.status == 401, Ordering::Relaxed);
+        Ok(reply)
     }
 
     /// For the host: reads the first `most` bytes of an acknowledgment, without the limit that applies to plugins.

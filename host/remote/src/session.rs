@@ -26,6 +26,8 @@ pub struct Session {
     pub(crate) transport: Arc<dyn Transport>,
     /// The account that it was opened with, and when. A recorded session has none.
     opened: Option<(Account, Instant)>,
+    /// The key of the delivery whose names are observed.
+    key: Option<Arc<str>>,
 }
 
 impl Session {
@@ -35,7 +37,7 @@ impl Session {
     /// [`crate::LoginLimiter`].
     pub async fn open(account: &Account, limits: &SessionLimits) -> Result<Self, ConnectError> {
         let transport = account.connector.open(limits).await?;
-        Ok(Self { transport, opened: Some((account.clone(), Instant::now())) })
+        Ok(Self { transport, opened: Some((account.clone(), Instant::now())), key: None })
     }
 
     /// Calls [`Self::open`] for an endpoint without further options.
@@ -45,7 +47,13 @@ impl Session {
 
     /// A session that stands in for one of any account, and never gets old.
     pub(crate) fn stand_in(transport: Arc<dyn Transport>) -> Self {
-        Self { transport, opened: None }
+        Self { transport, opened: None, key: None }
+    }
+
+    /// Says which delivery the following observations are about. An API is asked by the key.
+    #[must_use]
+    pub fn for_delivery(self, key: &str) -> Self {
+        Self { key: Some(key.into()), ..self }
     }
 
     pub fn server(&self) -> &ServerFacts {
@@ -80,7 +88,10 @@ impl Session {
 
     /// Observes a name. The result is [`Found::Absent`] only if the server said so.
     pub async fn stat(&self, name: &str) -> Result<Found, RemoteError> {
-        self.transport.stat(name).await
+        match &self.key {
+            Some(key) => self.transport.stat_delivery(name, key).await,
+            None => self.transport.stat(name).await,
+        }
     }
 
     /// Lists at most `most` entries of a directory whose file names begin with `prefix` and that `wanted` accepts.

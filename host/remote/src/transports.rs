@@ -14,6 +14,7 @@ use crate::transport::settings::{SettingsError, TransportKind};
 const TRANSPORTS: &[TransportKind] = &[
     TransportKind::of::<crate::sftp::settings::WrittenServer>(),
     TransportKind::of::<crate::ftps::settings::WrittenFtps>(),
+    TransportKind::of::<crate::https::settings::WrittenApi>(),
     TransportKind::of::<crate::directory::account::WrittenDirectory>(),
     TransportKind::of::<crate::objects::account::WrittenStore>(),
     TransportKind::of::<crate::azure::account::WrittenContainer>(),

@@ -136,7 +136,7 @@ fn refuse_inline_secrets(document: &Document<'_>) -> Result<(), DocumentError> {
             let key: &str = key.get_ref().as_ref();
             if INLINE_SECRETS.contains(&key) {
                 let what = format!(
-                    "`{key}` would put a secret into this file: put it into a separate file that only the service can read, and set key_file or password_file (for a key's passphrase, passphrase_file; for an object store, access_key_file and secret_key_file; for Azure, sas_token_file or account_key_file); or use an environment variable with key_env or password_env (access_key_env and secret_key_env)"
+                    "`{key}` would put a secret into this file: put it into a separate file that only the service can read, and set key_file or password_file (for a key's passphrase, passphrase_file; for an API, token_file; for an object store, access_key_file and secret_key_file; for Azure, sas_token_file or account_key_file); or use an environment variable with key_env or password_env (access_key_env and secret_key_env)"
                 );
                 return Err(at.fault(&[key], what));
             }
@@ -194,7 +194,7 @@ fn destination(
     let decryption_key = answers::decryption_key(&one, shared, at)?;
     let counting = one.rules.counting();
     let time_zone = one.time_zone.clone().map(String::from);
-    let account = transport.read(at, shared.directory)?;
+    let account = transport.read(at, shared.directory, shared.manifest)?;
     let unfiltered_queries =
         one.queries.iter().filter(|(_, query)| query.all_rows).map(|(name, _)| name.clone()).collect();
     let dialects = one.queries.iter().map(|(name, query)| (name.clone(), query.dialect())).collect();
@@ -208,6 +208,7 @@ fn destination(
     }
     let mut settings = shared.manifest.options.clone();
     settings.extend(one.settings);
+    transport_keys::check_set(shared.manifest, &settings, at)?;
     members::apply(shared.manifest, &settings, &queries, &mut rules, at)?;
     if let Some(serial) = rules.serial {
         counting::check(serial.first, counting, shared.manifest, &settings)

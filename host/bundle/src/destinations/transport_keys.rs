@@ -1,5 +1,6 @@
 //! Separates the keys of each `[[destination]]` that a transport reads from those that all destinations have.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use toml::Spanned;
@@ -8,6 +9,8 @@ use waybill_remote::{Account, SettingsError, keys_of, transport_keys};
 
 use crate::destinations::written::{Position, WrittenDestination};
 use crate::document::{Document, DocumentError, unknown_key};
+use crate::manifest::Manifest;
+use crate::manifest::member_names::asks_for_zip;
 
 /// The keys of one destination that a transport reads, with their positions in the document.
 pub(crate) struct TransportKeys<'t>(Spanned<DeTable<'t>>);
@@ -40,10 +43,34 @@ pub(crate) fn separate<'t>(
 
 impl TransportKeys<'_> {
     /// Relative paths of secrets start at the bundle's directory.
-    pub(crate) fn read(self, at: &Position<'_>, bundle: &Path) -> Result<Account, DocumentError> {
-        Account::read(self.0, bundle).map_err(|error| match error {
+    pub(crate) fn read(self, at: &Position<'_>, bundle: &Path, manifest: &Manifest) -> Result<Account, DocumentError> {
+        let account = Account::read(self.0, bundle).map_err(|error| match error {
             SettingsError::Unreadable(error) => at.document.explain(&error),
             SettingsError::Fault(fault) => at.locate(fault),
-        })
+        })?;
+        match manifest.api() {
+            Some(routes) => account.with_routes(routes).ok_or_else(|| {
+                at.fault(&[], "partner.toml describes an API under [api], so this destination needs its `url`")
+            }),
+            None if account.facts().routes.is_some() => {
+                Err(at
+                    .fault(&["url"], "`url` makes this an API, but partner.toml has no routes; add [api.commit] there"))
+            }
+            None => Ok(account),
+        }
     }
+}
+
+/// The files of a set share their delivery key, so an API would take all but the first for repetitions.
+pub(crate) fn check_set(
+    manifest: &Manifest,
+    settings: &BTreeMap<String, String>,
+    at: &Position<'_>,
+) -> Result<(), DocumentError> {
+    if manifest.api().is_some() && !manifest.members().is_empty() && !asks_for_zip(settings.iter()) {
+        return Err(
+            at.fault(&["url"], "an API gets one file for each delivery key; pack the set with `compress = \"zip\"`")
+        );
+    }
+    Ok(())
 }

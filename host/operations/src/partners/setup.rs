@@ -17,6 +17,9 @@ pub struct DestinationSetup {
     /// The account and its server, or the store and its bucket. Null for a directory.
     pub server: Option<String>,
     pub folder: String,
+    /// For an API, a sentence for each route. `folder` is then the path below which the routes lie.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub routes: Option<Vec<String>>,
     /// The setting that makes each file's name, if the bundle has one. For a set, the names of its members.
     pub file_name: Option<String>,
     pub keys: Vec<KeyFacts>,
@@ -48,6 +51,7 @@ pub enum KeyPurpose {
     Login,
     NextLogin,
     Password,
+    Token,
     Encryption,
     Signing,
     /// The keys for encryption and signing, if one of them cannot be used.
@@ -64,6 +68,7 @@ impl KeyPurpose {
             Self::Login => "Our login key",
             Self::NextLogin => "Our next key",
             Self::Password => "Our password",
+            Self::Token => "Our API secret",
             Self::Encryption => "Encrypted to",
             Self::Signing => "Signed with",
             Self::Openpgp => "OpenPGP keys",
@@ -97,6 +102,7 @@ pub async fn setup(
     Ok(DestinationSetup {
         server: account.facts().address.clone(),
         folder: account.facts().folder.clone(),
+        routes: account.facts().routes.clone(),
         file_name: match &destination.version().member_names {
             names if names.is_empty() || destination.zips() => {
                 destination.settings.iter().find(|(name, _)| name == "name").map(|(_, value)| value.clone())
@@ -119,6 +125,7 @@ impl From<AccountKey> for KeyFacts {
             AccountKeyPurpose::Login => KeyPurpose::Login,
             AccountKeyPurpose::NextLogin => KeyPurpose::NextLogin,
             AccountKeyPurpose::Password => KeyPurpose::Password,
+            AccountKeyPurpose::Token => KeyPurpose::Token,
         };
         Self { kept_in, problem, expires_at: expires_at.map(Timestamp), ..Self::new(purpose, fingerprint) }
     }

@@ -142,6 +142,13 @@ impl Destination {
         Self { source, ..self }
     }
 
+    /// Replaces its account, for rehearsals.
+    #[must_use]
+    pub fn with_account(self, account: Account) -> Self {
+        let (endpoint, access) = account.to_endpoint();
+        Self { endpoint, access, account, ..self }
+    }
+
     /// Sets the file that a rehearsal delivers if the bundle has no builder.
     #[must_use]
     pub fn with_file(self, ready_file: Option<Arc<[u8]>>) -> Self {

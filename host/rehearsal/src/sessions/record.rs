@@ -91,6 +91,10 @@ pub async fn record(
     if !loaded.bundle.manifest.has(Part::Destination) {
         return Err(RehearsalError::NothingToDeliver);
     }
+    if loaded.bundle.manifest.api().is_some() {
+        let why = "a session with an API is not recorded, because its commit could not be taken back".to_owned();
+        return Err(RehearsalError::AllExcluded { why });
+    }
     if case.last.is_some() {
         return Err(RehearsalError::ReplacesAFile { case: case.name });
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use toml::Spanned;
 use toml::de::DeTable;
+use waybill_rules::api::ApiTerms;
 
 use crate::account::access::{Access, PasswordMethods};
 use crate::account::endpoint::{DirectoryEndpoint, Endpoint};
@@ -62,6 +63,11 @@ impl Account {
     /// The same account with the credential that is to replace the current one, if it has one.
     pub fn with_next_key(&self) -> Option<Self> {
         self.connector.with_next_key().map(Self::new)
+    }
+
+    /// The same account with the manifest's routes, or `None` if it is no account at an API.
+    pub fn with_routes(&self, routes: &ApiTerms) -> Option<Self> {
+        self.connector.with_routes(&Arc::new(routes.clone())).map(Self::new)
     }
 
     /// The reverse of [`Self::at`]. A transport that has no [`Endpoint`] gives one that shows its address and cannot be

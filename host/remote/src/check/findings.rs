@@ -4,6 +4,8 @@
 //! A contradiction is a term of the contract that the server was observed to break, or a need of every delivery that it
 //! does not meet. A term that cannot be tested from outside relies on the partner's assurance.
 
+mod api;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use waybill_rules::job::contract::Contract;
@@ -54,6 +56,9 @@ pub struct FindingInputs<'a> {
 
 /// All findings, in the order in which they matter to a delivery.
 pub fn findings(inputs: &FindingInputs<'_>) -> Vec<Finding> {
+    if inputs.proof.is_of_api() {
+        return inputs.about_api();
+    }
     let mut found = publishing(inputs);
     found.extend(overwriting(inputs));
     found.extend(temporaries(inputs));

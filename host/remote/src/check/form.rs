@@ -20,6 +20,9 @@ pub fn choose_form_in(
     contract: &Contract,
     overwrite: bool,
 ) -> Option<PublishForm> {
+    if proof.is_of_api() {
+        return (!overwrite).then_some(PublishForm::CreateWhole);
+    }
     let first = |forms: &[(PublishForm, bool)]| forms.iter().find(|(_, allowed)| *allowed).map(|(form, _)| *form);
     let shows_nothing = !proof.size_after_close.shown;
     if shows_nothing && (contract.drop_box.is_none() || overwrite || !proof.has_reliable_create()) {

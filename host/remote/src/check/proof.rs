@@ -64,7 +64,32 @@ pub struct TrialResult {
 /// Stored proofs are recognised by it.
 const NO_RELIABLE_CREATE: &str = "FTP cannot ask for that";
 
+/// What a proof stores in place of each trial at an API. Stored proofs are recognised by it.
+const NO_SCRATCH_FILES: &str = "an API takes no scratch files";
+
 impl ServerProof {
+    /// The proof of an API, where every request that could be tried would be a delivery.
+    pub(crate) fn of_api(session: &Session) -> Self {
+        let untried = || TrialResult::not_tried(NO_SCRATCH_FILES);
+        Self {
+            fingerprint: session.server().fingerprint(),
+            size_after_close: untried(),
+            create_refuses: untried(),
+            creates_whole: true,
+            link_creates: untried(),
+            link_refuses: untried(),
+            rename_moves: untried(),
+            rename_refuses: untried(),
+            rename_replaces: untried(),
+            posix_rename_replaces: untried(),
+            left_behind: Vec::new(),
+        }
+    }
+
+    pub(crate) fn is_of_api(&self) -> bool {
+        self.create_refuses.seen == NO_SCRATCH_FILES
+    }
+
     /// False if a file must never be written under its final name, nor be published without its size read back.
     pub(crate) fn has_reliable_create(&self) -> bool {
         self.create_refuses.seen != NO_RELIABLE_CREATE
@@ -141,6 +166,9 @@ impl ScratchNames {
 /// Tries every request that a delivery may need. An error means that the session was lost or that a basic request was
 /// refused. Scratch files may then remain, under temporary names.
 pub async fn prove(session: &Session, scratch: &ScratchNames) -> Result<ServerProof, RemoteError> {
+    if session.capabilities().is_api {
+        return Ok(ServerProof::of_api(session));
+    }
     prove_until(session, scratch, Duration::ZERO, CompareBy::Contents, &CancellationToken::new()).await
 }
 

@@ -17,6 +17,7 @@ use crate::check::proof::{
 };
 use crate::error::{Refusal, RemoteError};
 use crate::session::Session;
+use crate::transport::api::made_up_key;
 
 /// The text that the check stores for a server that removes or moves a file once it is read. Stored checks are
 /// recognised by it.
@@ -109,6 +110,9 @@ async fn observe_and_prove(
     plan: &CheckPlan,
     stop: &CancellationToken,
 ) -> Result<CheckResult, RemoteError> {
+    if session.capabilities().is_api {
+        return check_api(session).await;
+    }
     plan.folders.check(session).await?;
     let lists = list(session, ".").await?;
     let lists_answers = list_all(session, &plan.acknowledgment_folders).await?;
@@ -134,6 +138,27 @@ async fn observe_and_prove(
     let tells_time = entry.as_ref().is_some_and(|entry| entry.modified.is_some());
     let seen = ServerVisibility { lists, lists_answers, shows, tells_size, tells_time, reads_back, free_bytes };
     Ok(CheckResult { proof, seen })
+}
+
+/// Asks the status route, if there is one, about a delivery that does not exist.
+async fn check_api(session: &Session) -> Result<CheckResult, RemoteError> {
+    let key = made_up_key();
+    let shows = match session.clone().for_delivery(&key).stat(&key).await? {
+        Found::Absent => trial_result(true, "it does not know a made-up delivery"),
+        Found::Present(_) => trial_result(false, "it claims to have a made-up delivery"),
+        Found::NotVisible { why } | Found::Unknown { why } => trial_result(false, why),
+    };
+    let none = || trial_result(false, "none: an API has no folder");
+    let seen = ServerVisibility {
+        lists: none(),
+        lists_answers: None,
+        shows,
+        tells_size: false,
+        tells_time: false,
+        reads_back: none(),
+        free_bytes: None,
+    };
+    Ok(CheckResult { proof: ServerProof::of_api(session), seen })
 }
 
 /// Makes the proof after the first scratch file has been read, and returns it with the final result of the read-back.

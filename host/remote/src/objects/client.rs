@@ -32,6 +32,7 @@ use super::failure::{ErrorReply, RequestFailure};
 use crate::account::access::Proxy;
 use crate::account::store_address::StoreAddress;
 use crate::error::RemoteError;
+use crate::transport::http::await_response;
 use crate::transport::limits::SessionLimits;
 use crate::transport::new_file::Blocks;
 use crate::transport::readable::excerpt;
@@ -200,7 +201,9 @@ impl Inner {
             self.limits.connect,
         )
         .await?;
-        let response = await_response(sender.send_request(request), &bytes_sent, self.limits.stall).await?;
+        let response = await_response(sender.send_request(request), &bytes_sent, self.limits.stall).await;
+        let response =
+            response.and_then(|got| got.map_err(|error| error_text(&error))).map_err(RequestFailure::Interrupted)?;
         self.receive(response, is_held_in_memory).await
     }
 
@@ -267,31 +270,6 @@ fn with_escaped_spaces(uri: &Uri) -> Option<Uri> {
     uri.to_string()
         .split_once('?')
         .and_then(|(before, query)| format!("{before}?{}", query.replace('+', "%20")).parse().ok())
-}
-
-/// Waits for the reply as long as the request's bytes are being sent, and then for `stall`.
-async fn await_response(
-    response: impl Future<Output = hyper::Result<Response<Incoming>>>,
-    bytes_sent: &AtomicU64,
-    stall: Duration,
-) -> Result<Response<Incoming>, RequestFailure> {
-    let mut response = std::pin::pin!(response);
-    let (mut before, mut idle) = (0, 0_u32);
-    loop {
-        if let Ok(response) = tokio::time::timeout(stall, &mut response).await {
-            return response.map_err(|error| RequestFailure::Interrupted(error_text(&error)));
-        }
-        let now = bytes_sent.load(Ordering::Relaxed);
-        idle = if now == before { idle + 1 } else { 0 };
-        // Bytes may still be leaving the socket buffers, so each MiB that these can hold extends the wait by `stall`.
-        if u64::from(idle) > (now >> 20).min(8) {
-            return Err(RequestFailure::Interrupted(format!(
-                "no data and no answer for {} s",
-                (stall * idle).as_secs_f32()
-            )));
-        }
-        before = now;
-    }
 }
 
 /// The first bytes of a body, as far as they arrive in time.

@@ -24,6 +24,8 @@ pub struct Capabilities {
     pub is_local: bool,
     /// The session is recorded or replayed, so the host must make the same requests each time.
     pub is_recorded: bool,
+    /// The place has routes in place of files, and takes no scratch files.
+    pub is_api: bool,
 }
 
 /// Whether a kind of request can be sent.
@@ -51,6 +53,7 @@ impl Capabilities {
         create_advice: None,
         is_local: false,
         is_recorded: false,
+        is_api: false,
     };
 
     /// A place that takes each file as a whole. `why` says that it has neither links nor renames.

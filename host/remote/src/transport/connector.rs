@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use waybill_rules::api::ApiTerms;
 
 use crate::account::access::Access;
 use crate::account::endpoint::{Endpoint, SecretRef};
@@ -27,6 +28,11 @@ pub(crate) trait Connector: Comparable + std::fmt::Debug + Send + Sync {
 
     /// The same account with the credential that is to replace the current one, if the settings name one.
     fn with_next_key(&self) -> Option<Arc<dyn Connector>> {
+        None
+    }
+
+    /// The same account with the manifest's routes, if it is one at an API.
+    fn with_routes(&self, _routes: &Arc<ApiTerms>) -> Option<Arc<dyn Connector>> {
         None
     }
 
@@ -63,6 +69,8 @@ pub struct AccountFacts {
     pub digested: serde_json::Value,
     /// What else a server check depends on: the identity of the account, if `digested` lacks it.
     pub checked_identity: Option<String>,
+    /// It is set for an API, and has a sentence for each route.
+    pub routes: Option<Vec<String>>,
 }
 
 /// A login with a user's name.
@@ -95,6 +103,8 @@ pub enum AccountKeyPurpose {
     Login,
     NextLogin,
     Password,
+    /// A token for an API, or the secret for which one is issued.
+    Token,
 }
 
 impl AccountKey {

@@ -1,5 +1,6 @@
-//! Opens a connection for one HTTP request. A failure here means that nothing was sent.
+//! Opens a connection for one HTTP request, and waits for its reply.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use hyper::client::conn::http1;
@@ -11,6 +12,7 @@ use super::dial::{DialError, dial, transient};
 use super::tls::TlsTrust;
 use crate::account::access::Proxy;
 
+/// A failure means that nothing was sent.
 pub(crate) async fn open<B>(
     (host, port): (&str, u16),
     trust: Option<&TlsTrust>,
@@ -39,4 +41,26 @@ where
         }
     });
     Ok(sender)
+}
+
+/// Waits for the reply as long as the request's bytes are being sent, and then for `stall`.
+pub(crate) async fn await_response<T>(
+    response: impl Future<Output = T>,
+    bytes_sent: &AtomicU64,
+    stall: Duration,
+) -> Result<T, String> {
+    let mut response = std::pin::pin!(response);
+    let (mut before, mut idle) = (0, 0_u32);
+    loop {
+        if let Ok(response) = timeout(stall, &mut response).await {
+            return Ok(response);
+        }
+        let now = bytes_sent.load(Ordering::Relaxed);
+        idle = if now == before { idle + 1 } else { 0 };
+        // Bytes may still be leaving the socket buffers, so each MiB that these can hold extends the wait by `stall`.
+        if u64::from(idle) > (now >> 20).min(8) {
+            return Err(format!("no data and no answer for {} s", (stall * idle).as_secs_f32()));
+        }
+        before = now;
+    }
 }

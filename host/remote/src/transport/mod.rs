@@ -4,6 +4,7 @@
 //! give a [`connector::Connector`]. That describes the account and opens a [`requests::Transport`], which sends the
 //! requests. `docs/development.md` has the steps for adding one.
 
+pub(crate) mod api;
 pub(crate) mod capabilities;
 pub(crate) mod connection_state;
 pub(crate) mod connector;

@@ -7,10 +7,14 @@
 //! - A request without a clear reply ends the session.
 //! - A request runs to its end even if its caller stops waiting.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
+use waybill_rules::api::ApiTerms;
 use waybill_rules::job::facts::{Entry, Found, Sha256};
 
 use crate::error::{CreateError, Refusal, RemoteError};
+use crate::transport::api::{ApiReply, Call};
 use crate::transport::capabilities::{Capabilities, Support};
 use crate::transport::new_file::NewFile;
 use crate::transport::server_facts::ServerFacts;
@@ -100,6 +104,21 @@ pub(crate) trait Transport: Lifecycle {
     /// The id of a folder's file system, if the server reports it and cannot move a file between file systems.
     async fn file_system(&self, _folder: &str) -> Option<u64> {
         None
+    }
+
+    /// The manifest's routes, if the place is an API.
+    fn routes(&self) -> Option<&Arc<ApiTerms>> {
+        None
+    }
+
+    /// Sends one request to an API. Every status is a reply, and an error means that there was none.
+    async fn call(&self, _call: Call) -> Result<ApiReply, RemoteError> {
+        Err(not_offered(Support::Lacking("this destination is no API")))
+    }
+
+    /// Observes the final name of the delivery with this key. Only an API needs the key.
+    async fn stat_delivery(&self, name: &str, _key: &str) -> Result<Found, RemoteError> {
+        self.stat(name).await
     }
 
     /// False once the server's key or certificate would no longer be accepted for a new session.

@@ -3,6 +3,7 @@
 mod buckets;
 mod ftps;
 mod harm;
+mod https;
 mod key_changes;
 mod logins;
 mod outages;

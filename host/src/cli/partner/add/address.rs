@@ -5,15 +5,37 @@ use std::path::PathBuf;
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-const FORMS: &str = "write sftp://USER@HOST[:PORT]/DIRECTORY, ftps://USER@HOST[:PORT]/DIRECTORY, s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, or a directory's path";
+const FORMS: &str = "write sftp://USER@HOST[:PORT]/DIRECTORY, ftps://USER@HOST[:PORT]/DIRECTORY, https://HOST/PATH, s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, or a directory's path";
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Address {
-    Sftp { user: String, host: String, port: u16, directory: String },
-    Ftps { user: String, host: String, port: Option<u16>, directory: String },
+    Sftp {
+        user: String,
+        host: String,
+        port: u16,
+        directory: String,
+    },
+    Ftps {
+        user: String,
+        host: String,
+        port: Option<u16>,
+        directory: String,
+    },
+    /// `target` is the path and the query as they were typed, with their placeholders.
+    Api {
+        user: Option<String>,
+        origin: String,
+        target: String,
+    },
     Directory(PathBuf),
-    Bucket { bucket: String, prefix: String },
-    Container { container: String, prefix: String },
+    Bucket {
+        bucket: String,
+        prefix: String,
+    },
+    Container {
+        container: String,
+        prefix: String,
+    },
 }
 
 impl Address {
@@ -31,11 +53,20 @@ impl Address {
         if url.password().is_some() {
             return Err("a password does not belong in the address; use --password-file or --password-env".to_owned());
         }
+        let decoded =
+            |part: &str| percent_decode_str(part).decode_utf8().map(String::from).map_err(|_| "write `%` as %25");
+        if matches!(url.scheme(), "https" | "http") {
+            let after_scheme = text.split_once("://").unwrap_or_default().1;
+            let target = after_scheme.find(['/', '?']).map_or("", |at| after_scheme.split_at(at).1);
+            return Ok(Self::Api {
+                user: Some(decoded(url.username())?).filter(|user| !user.is_empty()),
+                origin: url.origin().ascii_serialization(),
+                target: format!("/{}", target.strip_prefix('/').unwrap_or(target)),
+            });
+        }
         if url.query().is_some() || url.fragment().is_some() {
             return Err("write `?` as %3F and `#` as %23".to_owned());
         }
-        let decoded =
-            |part: &str| percent_decode_str(part).decode_utf8().map(String::from).map_err(|_| "write `%` as %25");
         let (path, host) = (decoded(url.path())?, url.host_str().unwrap_or_default().trim_matches(['[', ']']));
         match (url.scheme(), host.is_empty()) {
             ("sftp" | "ftps", false) if url.username().is_empty() => Err(format!("the user is missing; {FORMS}")),

@@ -33,6 +33,8 @@ pub(super) struct Draft {
     pub id: Uuid,
     pub tenant: ChosenTenant,
     pub endpoint: Entries,
+    /// The `[api]` of the manifest, if the address is an API's.
+    pub api: Option<String>,
     pub new_key: Option<KeyPair>,
     /// None for finished files.
     pub query: Option<Query>,
@@ -122,13 +124,30 @@ impl Draft {
         while pattern.contains("**") {
             pattern = pattern.replace("**", "*");
         }
+        let contract = if has_names { self.contract.toml() } else { "[contract]".to_owned() };
+        let (destination, temporary, contract) = match &self.api {
+            None => (
+                "# It serves directories and buckets too.\nbuiltin = \"sftp\"",
+                format!(
+                    "# A file has this name while it is uploaded. The partner must ignore it.\ntemporary = {}\n",
+                    Value::from(self.file.temporary_name.as_str())
+                ),
+                contract,
+            ),
+            Some(routes) => {
+                // The open questions are about a folder.
+                let answered: Vec<&str> = contract.lines().filter(|line| !line.starts_with('#')).collect();
+                ("builtin = \"https\"", String::new(), format!("{routes}\n{}\n", answered.join("\n")))
+            }
+        };
         format!(
             include_str!("partner.toml.in"),
             partner = self.name,
             format = self.file.format(),
             pattern = Value::from(pattern),
-            temporary = Value::from(self.file.temporary_name.as_str()),
-            contract = if has_names { self.contract.toml() } else { "[contract]".to_owned() },
+            destination = destination,
+            temporary = temporary,
+            contract = contract,
             options = options
         )
     }

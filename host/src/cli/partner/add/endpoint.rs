@@ -11,6 +11,7 @@ use super::access::{AccessOptions, Entries, absolute};
 use super::address::Address;
 use super::azure::AzureOptions;
 use super::ftps::FtpsOptions;
+use super::https::HttpsOptions;
 use super::prompt::{Prompt, any_text, existing_file, yes_or_no};
 use crate::cli::arguments::UsageError;
 
@@ -19,9 +20,9 @@ pub(super) const KEY_FILE: &str = "login.key";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct EndpointOptions {
-    /// `sftp://USER@HOST[:PORT]/DIRECTORY`, `ftps://USER@HOST[:PORT]/DIRECTORY`, `s3://BUCKET/PREFIX`, `az://CONTAINER/PREFIX`, or a directory.
+    /// `sftp://USER@HOST[:PORT]/DIRECTORY`, `ftps://USER@HOST[:PORT]/DIRECTORY`, `https://HOST/PATH`, `s3://BUCKET/PREFIX`, `az://CONTAINER/PREFIX`, or a directory.
     ///
-    /// Write `/~/DIRECTORY` for a directory below the login's own.
+    /// Write `/~/DIRECTORY` for a directory below the login's own. The path of an API may have {key} or {name} in it.
     #[arg(long, value_name = "ADDRESS")]
     to: Option<String>,
     /// SFTP: the server's key or its SHA256 fingerprint, as the partner confirmed it. Without it, the key is shown.
@@ -40,14 +41,16 @@ pub(super) struct EndpointOptions {
     #[arg(long, value_name = "TYPE", group = "login", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "ed25519", value_parser = key_type)]
     new_key: Option<KeyType>,
-    /// SFTP and FTPS: the file with our password.
+    /// The file with the password of the user in the address.
     #[arg(long, value_name = "FILE", group = "password")]
     password_file: Option<PathBuf>,
-    /// SFTP and FTPS: the environment variable with our password.
+    /// The environment variable with that password.
     #[arg(long, value_name = "NAME", group = "password")]
     password_env: Option<String>,
     #[command(flatten)]
     ftps: FtpsOptions,
+    #[command(flatten)]
+    https: HttpsOptions,
     /// Bucket: its region.
     #[arg(long)]
     region: Option<String>,
@@ -81,7 +84,7 @@ impl EndpointOptions {
     /// Completes the address, and the host key or certificate of a server.
     pub async fn ask_for_address(&mut self, prompt: Prompt, may_connect: bool) -> anyhow::Result<()> {
         if self.to.is_none() {
-            let question = "Where do the files go? (sftp://USER@HOST/DIRECTORY, ftps://USER@HOST/DIRECTORY, s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, or a directory)";
+            let question = "Where do the files go? (sftp://USER@HOST/DIRECTORY, ftps://USER@HOST/DIRECTORY, https://HOST/PATH, s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, or a directory)";
             let parse = |text: &str| Address::parse(text).map(|_| text.to_owned());
             self.to = Some(prompt.require(question, "there is no address; use --to", parse)?);
             if !self.has_login() {
@@ -120,6 +123,7 @@ impl EndpointOptions {
                 let missing = "a bucket needs --region or --store";
                 self.region = Some(prompt.require("In which AWS region is the bucket?", missing, any_text)?);
             }
+            Address::Api { .. } => self.https.ask_for_routes(prompt)?,
             Address::Container { .. } => self.azure.complete(prompt)?,
             Address::Directory(_) | Address::Bucket { .. } => {}
         }
@@ -155,6 +159,9 @@ impl EndpointOptions {
     }
 
     pub fn ask_for_login(&mut self, prompt: Prompt) -> anyhow::Result<()> {
+        if matches!(self.address(), Ok(Address::Api { user: None, .. })) {
+            return self.https.ask_for_token(prompt);
+        }
         let has_key = self.key_file.is_some() || self.key_env.is_some() || self.new_key.is_some();
         if !self.has_login() || has_key || self.password_env.is_some() || self.password_file.is_some() {
             return Ok(());
@@ -186,6 +193,7 @@ impl EndpointOptions {
     pub fn forget_address(&mut self) {
         self.to = None;
         self.azure = AzureOptions::default();
+        self.https.forget_routes();
         self.region.take_if(|_| self.store.is_none());
     }
 
@@ -195,11 +203,12 @@ impl EndpointOptions {
 
     pub fn forget_login(&mut self) {
         (self.key_file, self.key_env, self.new_key, self.password_file, self.password_env) = Default::default();
+        self.https.forget_credentials();
     }
 
-    /// True if the address names a user, who needs a key or a password.
+    /// True if the address is one at which we log in with a key, a password or a token.
     pub fn has_login(&self) -> bool {
-        matches!(self.address(), Ok(Address::Sftp { .. } | Address::Ftps { .. }))
+        matches!(self.address(), Ok(Address::Sftp { .. } | Address::Ftps { .. } | Address::Api { .. }))
     }
 
     fn is_sftp(&self) -> bool {
@@ -214,6 +223,12 @@ impl EndpointOptions {
 
     fn address(&self) -> Result<Address, UsageError> {
         Address::parse(self.to.as_deref().unwrap_or_default()).map_err(|why| UsageError(format!("--to: {why}")))
+    }
+
+    /// The `[api]` of the manifest, if the address is an API's.
+    pub fn routes(&self) -> Result<Option<String>, UsageError> {
+        let target = if let Address::Api { target, .. } = self.address()? { Some(target) } else { None };
+        self.https.routes(target.as_deref())
     }
 
     /// The destination's keys for `destinations.toml`. One that does not fit the address is refused when that is read.
@@ -236,6 +251,9 @@ impl EndpointOptions {
                     ("directory", directory.into()),
                 ]
             }
+            Address::Api { user, origin, .. } => {
+                [("url", origin.into())].into_iter().chain(user.map(|user| ("user", user.into()))).collect()
+            }
             Address::Container { container, prefix } => {
                 vec![("container", container.into()), ("prefix", prefix.into())]
             }
@@ -249,6 +267,7 @@ impl EndpointOptions {
             }
         };
         entries.extend(self.ftps.entries(ftps.as_ref()));
+        entries.extend(self.https.entries()?);
         entries.extend(self.azure.entries()?);
         entries.extend(self.part_mib.map(|mib| ("part_mib", i64::from(mib).into())));
         entries.extend(self.host_key.clone().map(|key| ("host_keys", vec![key].into())));
@@ -321,6 +340,10 @@ pub(super) fn in_terms_of_options(problem: &str) -> String {
         ("`pinned_certificates", "--pinned-certificate"),
         ("`implicit_tls", "--implicit-tls"),
         ("`account`", "--account, --to and --store"),
+        ("[api.status]", "--status-route"),
+        ("`client_certificate_file`", "--client-certificate-file and --client-key-file"),
+        ("`oauth_", "--oauth-url and its options"),
+        ("our credentials", "the option for the token or password"),
         ("`fsync", "--no-fsync"),
         ("jump host", "--jump and its options"),
         ("the proxy", "--proxy"),

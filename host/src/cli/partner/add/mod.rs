@@ -11,6 +11,7 @@ mod contract;
 mod endpoint;
 mod file;
 mod ftps;
+mod https;
 mod interview;
 mod keeping;
 mod prompt;
@@ -98,6 +99,7 @@ impl Add {
             id: Uuid::new_v4(),
             tenant: tenant::choose(partners, self.tenant.as_deref())?,
             endpoint: Vec::new(),
+            api: None,
             new_key: None,
             query: None,
             file: self.file,
@@ -191,7 +193,11 @@ fn added(draft: &Draft, bundle: &Path, embedded: bool, is_checked: bool) -> Stri
         tenant.typed(),
         if tenant.is_new { "new; " } else { "" },
         tenant.id,
-        draft.contract.summary(),
+        if draft.api.is_some() {
+            "the statuses under [api] in partner.toml".to_owned()
+        } else {
+            draft.contract.summary()
+        },
         draft.keeping.summary(draft.query.is_none()),
         key.unwrap_or_default(),
         next.join("\n  ")
