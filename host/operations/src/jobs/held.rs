@@ -85,11 +85,12 @@ pub async fn look_for_held(pool: &Pool, bundles: &Bundles, job: &Job) -> Result<
     let session = Session::open(&destination.account(), &SessionLimits::default())
         .await
         .map_err(|error| failed(error.to_string()))?;
-    let session = session.for_delivery(partner_key(&job.delivery_key));
+    let key = partner_key(&job.delivery_key);
+    let session = session.for_delivery(key);
     let found = match (conditions.fixed_file(), manifest.api()) {
         (kept, Some(api)) => {
             let name = kept.map(|kept| kept.name.clone());
-            ask_api(&session, api, &manifest.names.final_name, name, &job.delivery_key, is_only_user).await
+            ask_api(&session, api, &manifest.names.final_name, name, key, is_only_user).await
         }
         (Some(kept), None) => observe(&session, &kept.name, is_only_user).await,
         (None, None) => list(&session, manifest, &job.delivery_key).await,
