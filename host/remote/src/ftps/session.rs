@@ -45,7 +45,7 @@ impl Session {
     ) -> Result<T, RemoteError>
     where
         T: Send + 'static,
-        F: Future<Output = Result<T, RemoteError>> + Send,
+        F: Future<Output = Result<T, RemoteError>> + Send + 'static,
     {
         self.run("a request", Duration::MAX, |inner| async move {
             let result = request(Arc::clone(&inner.transport).lock_owned().await).await;
