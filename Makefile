@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo test check mutants-sql services plugins prepare lint deny clean-services package package-check examples crash-matrix chaos fuzz mysql-check large-object-check scale-check bench bench-quick bench-api bench-console screenshots
+.PHONY: help demo test check mutants-sql services plugins prepare lint deny clean-services package package-check chart-check examples crash-matrix chaos fuzz mysql-check large-object-check scale-check bench bench-quick bench-api bench-console screenshots
 
 # What `cargo clippy -- -D warnings` sets. With it, `cargo doc` takes our crates as clippy has checked them, and does not check them again.
 AS_CLIPPY = RUSTC_WORKSPACE_WRAPPER=$$(rustc --print sysroot)/bin/clippy-driver CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__
@@ -24,8 +24,15 @@ package: ## A Debian package, in target/package.
 	@cargo build --release --locked --bin waybill
 	@deploy/package.sh
 
-package-check: package ## Installs it in a new Debian root, and delivers a file there. Needs root.
+package-check: package ## Installs it in a new Debian root, and delivers a file there, also as the Helm chart runs it. Needs root.
+	@tests/setup.sh tools
+	@tests/setup.sh helm
 	@deploy/package-check.sh
+
+chart-check: ## Lints the Helm chart, and validates what it renders. Needs helm or micromamba.
+	@tests/setup.sh tools
+	@tests/setup.sh helm
+	@deploy/chart-check.sh
 
 examples: ## Builds the bundles of plugins/examples with their libraries, and has outside tools judge them.
 	@tests/setup.sh examples
@@ -90,15 +97,17 @@ lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@rustfmt --check --edition 2024 plugins/examples/*/*/src/lib.rs host/src/cli/plugin/template/rust/*.rs.txt
 	@shellcheck .ci/run tests/*.sh tests/bench/*.sh tests/released/*.sh plugins/*.sh host/console/vendor/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
 	@promtool check rules deploy/alerts.yml
+	@promtool test rules tests/alerts.yml
 	@tests/setup.sh tools
 	@target/tools/python/bin/ruff check --quiet --no-cache tests/bench tests/tools tests/servers tests/released plugins/python/*.py plugins/examples/workbook host/src/cli/plugin/build/python
 	@target/tools/python/bin/ruff check --quiet --no-cache --line-length 120 host/src/cli/plugin/template/python
 	@tests/setup.sh bench
-	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released tests/tools/write_schema.py
+	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released tests/tools/write_schema.py tests/tools/kubelet.py
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports plugins/examples/workbook/builder
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports host/src/cli/plugin/{build,template}/python
+	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports tests/tools/clients
 	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/bench tests/tools plugins/javascript/*.js host/src/cli/plugin/template/javascript/*.js
-	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/console/assets tests/tools/{browser,flows}.js
+	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/console/assets tests/tools/{browser,flows}.js tests/tools/clients/*.ts
 	@target/tools/node/node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --target es2022 --module es2022 host/console/assets/*.{js,ts}
 	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/src/cli/plugin/{build/javascript/*.js,template/typescript/*.ts} plugins/examples/*/answers/*.ts host/tests/installed/plugin_commands/*.ts
 	@plugins/lint-typescript.sh

@@ -654,6 +654,19 @@ CREATE TABLE event_stream (
 ALTER TABLE event_stream ADD CONSTRAINT event_stream_pkey PRIMARY KEY (only_row);
 GRANT SELECT ON event_stream TO waybill_api, waybill_dispatcher, waybill_reader;
 
+-- How far the stream of events had come on each timeline. A row is written with the positions that it counts, so a
+-- failover that loses positions loses their count too.
+CREATE TABLE event_timelines (
+    -- The system, as database_history names it.
+    system bigint NOT NULL,
+    -- A timeline of that system on which events were read.
+    timeline bigint NOT NULL,
+    -- A cursor of that timeline is valid up to this position. Higher ones may have been given again.
+    last_position bigint NOT NULL
+);
+ALTER TABLE event_timelines ADD CONSTRAINT event_timelines_pkey PRIMARY KEY (system, timeline);
+GRANT SELECT ON event_timelines TO waybill_api;
+
 -- Place in the stream. It is given after the commit, so no event ever appears behind a reader.
 CREATE TABLE events (
     -- Order of insertion, which is not the order of commits.
@@ -1218,6 +1231,19 @@ GRANT UPDATE (owner, token, expires_at) ON looks TO waybill_worker;
 GRANT UPDATE (purpose, next_at, until, ended_at) ON looks TO waybill_api, waybill_corrector;
 GRANT UPDATE (purpose, next_at, until, looks, owner, token, expires_at, last_found, ended_at) ON looks TO
     waybill_reconciler;
+
+-- The migrations that older programs may run on. A program runs on a newer schema only if each migration that it does
+-- not know has a row here that admits it.
+CREATE TABLE migration_compatibility (
+    -- The number of the migration, which writes this row itself.
+    version bigint NOT NULL,
+    -- It admits programs that were built for this schema or a later one, as `waybill --version` names it.
+    oldest_schema bigint NOT NULL,
+    CONSTRAINT ck_migration_compatibility_older CHECK ((oldest_schema < version))
+);
+ALTER TABLE migration_compatibility ADD CONSTRAINT migration_compatibility_pkey PRIMARY KEY (version);
+GRANT SELECT ON migration_compatibility TO waybill_api, waybill_corrector, waybill_dispatcher, waybill_reader,
+    waybill_reconciler, waybill_recovery, waybill_worker;
 
 -- A job's place in the line for a reused name. The row goes when the job ends or is edited.
 CREATE TABLE name_waits (
@@ -2446,6 +2472,26 @@ BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended(job.destination_id::text, 2));
     RETURN (SELECT public.job_ahead(job) IS NULL AND NOT public.serial_is_held(job.destination_id));
 END $$;
+
+-- Numbers the events that have committed, notes how far this timeline has come, and returns that position.
+CREATE FUNCTION public.advance_events(most integer) RETURNS bigint
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    here record := database_history();
+    last bigint := number_events(most);
+BEGIN
+    -- A poll that finds nothing new writes nothing.
+    IF NOT EXISTS (SELECT FROM event_timelines
+                   WHERE system = here.system AND timeline = here.timeline AND last_position >= last) THEN
+        INSERT INTO event_timelines AS known (system, timeline, last_position) VALUES (here.system, here.timeline, last)
+        ON CONFLICT (system, timeline) DO UPDATE SET last_position = greatest(known.last_position, last);
+    END IF;
+    RETURN last;
+END $$;
+REVOKE ALL ON FUNCTION advance_events(most integer) FROM PUBLIC;
+GRANT ALL ON FUNCTION advance_events TO waybill_api;
 
 -- Moves on to the next expected file, once for all hosts. If the file that was due has no job, that opens a problem,
 -- except at a disabled destination.
@@ -5605,7 +5651,6 @@ BEGIN
     RETURN last + numbered;
 END $$;
 REVOKE ALL ON FUNCTION number_events(most integer) FROM PUBLIC;
-GRANT ALL ON FUNCTION number_events TO waybill_api;
 
 -- The deliveries that have a serial number, each by its original job. is_open: it may still be sent. is_fixed: it
 -- cannot get another number, because a file with this one is being built or was cleared for delivery. in_doubt: it got

@@ -1,77 +1,86 @@
 # Alert rules for Prometheus. docs/guides/monitoring.md has a paragraph for each.
+# An installation is told from another by the labels job and namespace, which every rule keeps.
 # Every host reports the gauges of the whole installation, so they are joined with max.
 # The rules that also ask waybill_doctor_findings are quiet while those findings are acknowledged.
 groups:
   - name: waybill
     rules:
       - alert: WaybillDown
-        expr: absent(waybill_database_up == 1) or max(waybill_doctor_findings{check="hosts"}) > 0
+        expr: >-
+          (
+            group by (job, namespace) (last_over_time(waybill_database_up[7d]))
+            unless on (job, namespace) waybill_database_up == 1
+          )
+          or absent_over_time(waybill_database_up[7d])
+          or max by (job, namespace) (waybill_doctor_findings{check="hosts"}) > 0
         for: 3m
         labels: { severity: critical }
         annotations: { summary: "Nothing is delivered: the database, the workers or upkeep are away." }
       - alert: WaybillHeldAfterRestore
-        expr: max(waybill_doctor_findings{check="restore"}) > 0
+        expr: max by (job, namespace) (waybill_doctor_findings{check="restore"}) > 0
         labels: { severity: critical }
         annotations: { summary: "All jobs are held back since a restore or failover." }
       - alert: WaybillNotDelivered
-        expr: max by (tenant, destination) (waybill_undelivered_files) > 0
+        expr: max by (job, namespace, tenant, destination) (waybill_undelivered_files) > 0
         for: 2m
         labels: { severity: critical }
         annotations: { summary: "{{ $labels.destination }} is owed files that failed, were refused or are overdue." }
       - alert: WaybillContradiction
-        expr: sum(increase(waybill_contradictions_total[1h])) > 0
+        expr: sum by (job, namespace) (increase(waybill_contradictions_total[1h])) > 0
         labels: { severity: critical }
         annotations: { summary: "Evidence speaks against a recorded outcome." }
       - alert: WaybillPersonNeeded
-        expr: max by (check) (waybill_doctor_findings{check=~"small_export|unclear_answer|answer_needs_person|answers_not_fetched|answer_overdue|order_blocked|serial_held|rows_held|standing_order_held|unknown_file|name_taken|schedule_stuck|open_periods|schedule_overdue|schedules_overlap|query_changed|hosts_disagree"}) > 0
+        expr: max by (job, namespace, check) (waybill_doctor_findings{check=~"small_export|unclear_answer|answer_needs_person|answers_not_fetched|answer_overdue|order_blocked|serial_held|rows_held|standing_order_held|unknown_file|name_taken|schedule_stuck|open_periods|schedule_overdue|schedules_overlap|query_changed|hosts_disagree"}) > 0
         for: 2m
         labels: { severity: critical }
         annotations: { summary: "Files wait for a person: {{ $labels.check }}." }
       - alert: WaybillApprovalWaits
-        expr: max(waybill_doctor_findings{check="approval"}) > 0
+        expr: max by (job, namespace) (waybill_doctor_findings{check="approval"}) > 0
         for: 30m
         labels: { severity: warning }
         annotations: { summary: "Built files wait for an approval." }
       - alert: WaybillOutcomeUnknown
         expr: >-
-          max by (tenant, destination) (waybill_jobs{state="OutcomeUnknown"}) > 0
-          and on () max(waybill_doctor_findings{check="unknown_outcomes"}) > 0
+          max by (job, namespace, tenant, destination) (waybill_jobs{state="OutcomeUnknown"}) > 0
+          and on (job, namespace) max by (job, namespace) (waybill_doctor_findings{check="unknown_outcomes"}) > 0
         for: 30m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.destination }} may or may not have a file." }
       - alert: WaybillDestinationNeedsAttention
-        expr: max(waybill_doctor_findings{check="needs_attention"}) > 0
+        expr: max by (job, namespace) (waybill_doctor_findings{check="needs_attention"}) > 0
         labels: { severity: warning }
         annotations: { summary: "A destination's jobs wait for a person." }
       - alert: WaybillJobsWaiting
-        expr: max by (check) (waybill_doctor_findings{check=~"oldest_queued|unserved"}) > 0
+        expr: max by (job, namespace, check) (waybill_doctor_findings{check=~"oldest_queued|unserved"}) > 0
         for: 10m
         labels: { severity: warning }
         annotations: { summary: "Jobs are due and do not start." }
       - alert: WaybillSerialRunsOut
-        expr: max(waybill_doctor_findings{check="serial_runs_out"}) > 0
+        expr: max by (job, namespace) (waybill_doctor_findings{check="serial_runs_out"}) > 0
         labels: { severity: warning }
         annotations: { summary: "A counter of serial numbers has few numbers left." }
       - alert: WaybillSweptOften
         expr: >-
-          max by (tenant, destination) (waybill_jobs_swept_often) > 0
-          and on () max(waybill_doctor_findings{check="swept_often"}) > 0
+          max by (job, namespace, tenant, destination) (waybill_jobs_swept_often) > 0
+          and on (job, namespace) max by (job, namespace) (waybill_doctor_findings{check="swept_often"}) > 0
         labels: { severity: warning }
         annotations: { summary: "Wake-ups for {{ $labels.destination }} do not reach a worker." }
       - alert: WaybillDeadLetters
         expr: >-
-          max by (channel) (waybill_outbox_entries{state="dead"}) > 0
-          and on () max(waybill_doctor_findings{check="dead_letters"}) > 0
+          max by (job, namespace, channel) (waybill_outbox_entries{state="dead"}) > 0
+          and on (job, namespace) max by (job, namespace) (waybill_doctor_findings{check="dead_letters"}) > 0
         labels: { severity: warning }
         annotations: { summary: "The outbox has given up on entries for {{ $labels.channel }}." }
       - alert: WaybillLeasesLost
-        expr: sum(increase(waybill_takeovers_total[1h])) > 20 or sum(increase(waybill_leases_lost_total[1h])) > 5
+        expr: >-
+          sum by (job, namespace) (increase(waybill_takeovers_total[1h])) > 20
+          or sum by (job, namespace) (increase(waybill_leases_lost_total[1h])) > 5
         labels: { severity: warning }
         annotations: { summary: "Workers keep dying, or stall for longer than their lease." }
       - alert: WaybillDoctorFinding
         expr: >-
-          max by (check) (waybill_doctor_findings{
-            check=~"bundles|keys|broker|undrained|unsent_events|expired_claims|frequent_reclaims|duplicate_workers|clock|disk|expiry|database_settings"
+          max by (job, namespace, check) (waybill_doctor_findings{
+            check=~"bundles|reload|keys|broker|undrained|unsent_events|expired_claims|frequent_reclaims|duplicate_workers|clock|disk|expiry|database_settings"
           }) > 0
         for: 10m
         labels: { severity: warning }

@@ -14,7 +14,7 @@ install -D -t "$root/DEBIAN" deploy/debian/{postinst,prerm}
 install -D -m 644 -t "$root/etc/waybill" deploy/debian/waybill.toml
 install -D -m 644 -t "$root/lib/systemd/system" deploy/debian/*.{service,timer}
 install -D -m 644 -t "$root/usr/share/doc/waybill" README.md CHANGELOG.md
-install -D -m 644 -t "$root/usr/share/doc/waybill/deploy" deploy/{alerts.yml,grafana.json}
+install -D -m 644 -t "$root/usr/share/doc/waybill/deploy" deploy/{alerts.yml,grafana.json,nginx.conf}
 cp -r docs "$root/usr/share/doc/waybill/"
 cat LICENSE-* >"$root/usr/share/doc/waybill/copyright"
 

@@ -33,14 +33,15 @@ fi
 # The plugins' own tests, compiled for this machine.
 cargo test --quiet -p waybill-guest -p '*-builder' -p '*-destination' -p csv-answers -p pain002-answers -p x12-answers </dev/null
 
-# What needs conda-forge: SeaweedFS and MinIO, and the store's tests again, on the newest PostgreSQL.
+# What needs conda-forge: SeaweedFS, MinIO and Helm, and the store's tests again, on the newest PostgreSQL.
 if [ $# -gt 0 ]; then exit; fi
 if [ -z "${CI:-}" ] && ! { command -v micromamba && cargo nextest --version; } >/dev/null 2>&1; then
-    echo "test: SeaweedFS, MinIO and PostgreSQL 18 were not tried; that needs micromamba and cargo-nextest" >&2
+    echo "test: SeaweedFS, MinIO, the Helm chart and PostgreSQL 18 were not tried; that needs micromamba and cargo-nextest" >&2
     exit
 fi
 tests/setup.sh stores
-cargo nextest run --release --run-ignored only -E 'test(seaweedfs) | test(minio)'
+tests/setup.sh helm
+cargo nextest run --release --run-ignored only -E 'test(seaweedfs) | test(minio) | test(/^proof::kubernetes::/)'
 newest=$(tests/setup.sh newest)
 tests/setup.sh clean
 trap 'tests/setup.sh clean' EXIT

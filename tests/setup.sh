@@ -4,8 +4,9 @@
 #   tests/setup.sh            packages that are missing, then the partners' servers and the plugins
 #   tests/setup.sh packages   only the packages: installs them as root, else says what to install
 #   tests/setup.sh plugins    only the plugins, into target/plugins
-#   tests/setup.sh servers    only the servers that are Python packages, those for FTPS, and Azurite, into target/servers
+#   tests/setup.sh servers    only the servers that are Python packages, those for FTPS, nginx and Azurite, into target/servers
 #   tests/setup.sh stores     only SeaweedFS and MinIO, into target/servers; it needs micromamba
+#   tests/setup.sh helm       only Helm, into target/tools; it needs micromamba, unless helm is on the PATH
 #   tests/setup.sh tools      only the linters, the fuzzer and the provider of sign-ins, into target/tools
 #   tests/setup.sh bench      only the benchmarks' peers, into target/bench
 #   tests/setup.sh examples   only the packages and the judges of plugins/examples, into target/examples and target/tools
@@ -154,22 +155,24 @@ python_packages() {
     printf '%s\n' "$digest" >"$directory/complete"
 }
 
-# Debian's FTP servers exclude each other, so these are unpacked and not installed.
-ftp_servers() {
-    local directory=target/servers/ftp package
+# Unpacks Debian packages into target/servers/$1. They are not installed, because the FTP servers exclude each other, and
+# nginx would take port 80.
+unpacked_packages() {
+    local directory=target/servers/$1 names=("${@:2}") package
     if [ -e "$directory/complete" ]; then return; fi
-    step "unpacking vsftpd and Pure-FTPd into $directory"
+    step "unpacking ${names[*]} into $directory"
     rm -rf "$directory"
     mkdir -p "$directory"
-    download() { (cd "$directory" && apt-get download -qq -o APT::Sandbox::User="$(id -un)" vsftpd pure-ftpd pure-ftpd-common); }
-    download || { apt-get update -qq </dev/null && download; } || fail "could not download vsftpd and Pure-FTPd; run: sudo apt-get update"
+    download() { (cd "$directory" && apt-get download -qq -o APT::Sandbox::User="$(id -un)" "${names[@]}"); }
+    download || { apt-get update -qq </dev/null && download; } || fail "could not download ${names[*]}; run: sudo apt-get update"
     for package in "$directory"/*.deb; do dpkg -x "$package" "$directory"; done
     touch "$directory/complete"
 }
 
 servers() {
     python_packages servers
-    ftp_servers
+    unpacked_packages ftp vsftpd pure-ftpd pure-ftpd-common
+    unpacked_packages nginx nginx
     node_packages servers
 }
 
@@ -220,6 +223,14 @@ cargo_deny() {
     if command -v cargo-deny >/dev/null; then dirname "$(command -v cargo-deny)"; else conda_package cargo-deny 0.19; fi
 }
 
+link_helm() {
+    local programs
+    if command -v helm >/dev/null; then programs=$(dirname "$(command -v helm)"); else programs=$(conda_package kubernetes-helm 4.2); fi
+    mkdir -p target/tools
+    # Running tests may be using the link.
+    [ "$(readlink target/tools/helm)" = "$programs" ] || ln -sfn "$programs" target/tools/helm
+}
+
 # Nothing here calls Cargo, so it can run beside a build.
 downloads() {
     plugins/build-interpreted.sh target/plugins
@@ -227,6 +238,7 @@ downloads() {
     tools tools
     tools bench
     stores
+    link_helm
     newest_postgres >/dev/null
     cargo_deny >/dev/null
 }
@@ -377,6 +389,7 @@ case "${1:-all}" in
     plugins) plugins ;;
     servers) servers ;;
     stores) stores ;;
+    helm) link_helm ;;
     tools | bench) tools "$1" ;;
     examples) packages; python_packages tools; python_packages examples ;;
     downloads) downloads ;;
@@ -387,5 +400,5 @@ case "${1:-all}" in
     stop) stop_services ;;
     clean) clean_services ;;
     schema) schema ;;
-    *) fail "unknown: $1 (packages, plugins, servers, tools, bench, examples, downloads, cargo-deny, newest, mysql, stores, services, stop, clean, schema, or nothing for all set-up)" ;;
+    *) fail "unknown: $1 (packages, plugins, servers, tools, bench, examples, downloads, cargo-deny, newest, mysql, stores, helm, services, stop, clean, schema, or nothing for all set-up)" ;;
 esac

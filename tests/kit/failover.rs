@@ -125,11 +125,15 @@ impl Server {
         )?)
     }
 
-    fn address(&self) -> &Address {
+    pub(crate) fn data(&self) -> PathBuf {
+        self.directory.path().join("data")
+    }
+
+    pub(crate) fn address(&self) -> &Address {
         self.postgres.address()
     }
 
-    async fn maintenance(&self) -> anyhow::Result<PgConnection> {
+    pub(crate) async fn maintenance(&self) -> anyhow::Result<PgConnection> {
         let options = PgConnectOptions::new_without_pgpass()
             .host(&self.address().socket_directory.to_string_lossy())
             .port(self.address().port)
@@ -144,6 +148,25 @@ impl Copy {
     pub async fn promote(self) -> anyhow::Result<Server> {
         Server::start(self.0).await
     }
+
+    /// Starts it as a streaming standby of this server.
+    pub(crate) async fn follow(self, primary: &Server) -> anyhow::Result<Server> {
+        let data = self.0.path().join("data");
+        std::fs::remove_file(data.join("recovery.signal"))?;
+        follow(&data, primary)?;
+        Server::start(self.0).await
+    }
+}
+
+/// Makes the stopped server of this data directory a standby that streams from `primary`, and that clients may read.
+pub(crate) fn follow(data: &Path, primary: &Server) -> anyhow::Result<()> {
+    let Address { socket_directory, port } = primary.address();
+    let settings = format!(
+        "restore_command = ''\nhot_standby = on\nprimary_conninfo = 'host={} port={port} user={SUPERUSER}'\n",
+        socket_directory.display()
+    );
+    append(&data.join("postgresql.auto.conf"), &settings)?;
+    Ok(std::fs::write(data.join("standby.signal"), "")?)
 }
 
 fn append(file: &Path, line: &str) -> anyhow::Result<()> {

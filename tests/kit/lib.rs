@@ -9,6 +9,7 @@ pub mod database;
 pub mod failover;
 pub mod files;
 mod ftps_server;
+pub mod helm_release;
 pub mod https_api;
 pub mod in_process_host;
 pub mod installation;
@@ -29,6 +30,7 @@ pub mod services;
 pub mod sftp_partner;
 pub mod sftp_raw;
 pub mod sshd;
+pub mod switchover;
 pub mod tmpfs;
 pub mod wait;
 

@@ -9,6 +9,7 @@ use anyhow::Context as _;
 use crate::installation::ROWS;
 use crate::nats::NatsServer;
 use crate::sftp_server::{Action, Behaviour, Fault, Gate, When};
+use crate::switchover::Pair;
 use crate::{CommandOutput, Database, Installation, Process, Reach, SftpServer, failover, wait};
 
 /// Contract terms of a partner who publishes whole files and keeps them for an hour.
@@ -65,6 +66,14 @@ impl SftpPartner {
         Ok((Self::on(database, contract).await?, postgres))
     }
 
+    /// Like `new`, on a primary with a synchronous standby. The host's URL and `$DB` name both servers.
+    pub async fn with_standby(contract: &[&str]) -> anyhow::Result<(Self, Pair)> {
+        let (mut acme, primary) = Box::pin(Self::with_postgres(contract)).await?;
+        let pair = Box::pin(Pair::of(primary)).await?;
+        acme.installation.environment.extend(["WAYBILL_DATABASE_URL", "DB"].map(|name| (name, pair.url("acme"))));
+        Ok((acme, pair))
+    }
+
     async fn on(database: Database, contract: &[&str]) -> anyhow::Result<Self> {
         let mut installation = Installation::on(&database)?;
         std::fs::write(installation.path("waybill.toml"), IMPATIENT)?;
@@ -76,7 +85,9 @@ impl SftpPartner {
 
     pub fn add(&self, name: &str, to: &str, contract: &[&str]) {
         let trigger = if contract.contains(&TRIGGER) { "--done-file '{final}.done'" } else { "" };
-        self.ok(&format!("waybill partner add {name} {to} {ROWS} {trigger} --file-name '{{key}}.csv' --no-check"));
+        self.ok(&format!(
+            "waybill partner add {name} {to} {ROWS} {trigger} --file-name '{{key}}.csv' --finished-files --no-check"
+        ));
         let manifest = format!("partners/{name}/partner.toml");
         self.edit(&manifest, "[contract]", &format!("[contract]\n{}", contract.join("\n").replace(TRIGGER, "")));
         if contract.contains(&REUSED) {

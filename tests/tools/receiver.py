@@ -37,6 +37,7 @@ class Receiver(BaseHTTPRequestHandler):
                 for span in (span for scope in resource.scope_spans for span in scope.spans):
                     tell(
                         span=span.name,
+                        resource={one.key: one.value.string_value for one in resource.resource.attributes},
                         trace=span.trace_id.hex(),
                         id=span.span_id.hex(),
                         parent=span.parent_span_id.hex(),

@@ -18,7 +18,7 @@ use crate::audit_entry::Entry;
 use crate::authorize::{self, forbidden};
 use crate::operation::{Caller, Context, Endpoint, PartnersDirectory, Result};
 use crate::route::{Route, Scope};
-use crate::{catalog, idempotency, relay};
+use crate::{catalog, idempotency, limited, relay};
 
 pub struct Gateway {
     pub pool: Pool,
@@ -108,6 +108,10 @@ impl Gateway {
                 }
                 Err(error) => Err(error),
             };
+            let result = match (result, call.caller.grants.destinations()) {
+                (Err(error), Some(own)) => Err(limited::redact(&self.pool, own, error).await),
+                (result, _) => result,
+            };
             // Each refusal names its job, so that programs can tell which one it is about.
             result.map_err(|error| match call.input.remove("job") {
                 Some(job) => error.with("job", job),
@@ -129,6 +133,7 @@ impl Gateway {
     /// Whether the caller may use the route on this host, and under which login it then runs.
     pub fn permit(&self, route: &Route, caller: &Caller, tenant: Option<uuid::Uuid>) -> Result<&Pool> {
         authorize::require_role(route, caller, tenant)?;
+        limited::require_support(catalog::find(route.name)?, caller)?;
         if self.read_only && route.writes() {
             return Err(forbidden("ReadOnly", "this host is read-only (`[http] read_only`); send changes to another"));
         }
@@ -150,9 +155,15 @@ impl Gateway {
             _ => tenant.filter(|_| grants.allow(AccessRole::Reader, tenant)),
         };
         let pool = self.permit(route, &call.caller, tenant)?;
-        let mut doubt = None;
-        if let (Some(tenant), Some(Value::String(job))) = (tenant, call.input.get_mut("job")) {
-            let named = jobs::named(&self.pool, tenant, job).await?;
+        let (mut doubt, mut tenant_of_job, own) = (None, tenant, grants.destinations());
+        if let Some(own) = own {
+            // Such a token has one tenant, which is known also if the route is not about a single one.
+            let (only, limiting) = (entry.tenant.unwrap_or_default(), catalog::find(route.name)?.limiting);
+            limited::resolve_subjects(&self.pool, limiting, only, own, &mut call.input).await?;
+            tenant_of_job = Some(only);
+        }
+        if let (Some(tenant), Some(Value::String(job))) = (tenant_of_job, call.input.get_mut("job")) {
+            let named = jobs::named(&self.pool, tenant, own, job).await?;
             *job = if route.writes() { named.to_change } else { named.to_read }.id.to_string();
             doubt = named.doubt.filter(|_| route.writes());
             entry.target.clone_from(job);

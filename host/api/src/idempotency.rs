@@ -27,7 +27,11 @@ pub(crate) async fn once(
         tenant: context.tenant,
         key: if context.tenant.is_nil() { format!("{name} {key}") } else { key.clone() },
     };
-    let mut content = json!([route.name, name, input]);
+    // A token must not get the answer that a token of the same name, but with more destinations, has got.
+    let mut content = match context.destinations() {
+        None => json!([route.name, name, input]),
+        Some(own) => json!([route.name, name, input, own]),
+    };
     content.sort_all_objects();
     let conflict = |code, text| Err(OperationError::conflict(code, Message::new(text)));
     let not_known =

@@ -17,7 +17,7 @@ use waybill_store::Pool;
 use waybill_uploads::{Content, Uploads};
 
 use crate::requests::fields::check_length_of_words;
-use crate::route::Route;
+use crate::route::{Limiting, Route};
 
 pub(crate) type Result<T> = std::result::Result<T, OperationError>;
 
@@ -81,10 +81,20 @@ impl Context {
         self.caller.grants.allow(role, Some(self.tenant))
     }
 
+    /// The destinations to which the caller is limited, if any.
+    pub fn destinations(&self) -> Option<&[Uuid]> {
+        self.caller.grants.destinations()
+    }
+
+    /// False if the caller is limited to other destinations.
+    pub fn sees(&self, destination: Uuid) -> bool {
+        self.destinations().is_none_or(|own| own.contains(&destination))
+    }
+
     /// The job that a field names. The gateway has already made a whole id of the field `job`. Any other field is taken to name a
     /// job that is to be changed.
     pub async fn job(&self, typed: &str) -> Result<JobRef> {
-        jobs::resolve(&self.pool, self.tenant, typed).await
+        jobs::resolve(&self.pool, self.tenant, self.destinations(), typed).await
     }
 
     /// The tenant's destination with this name or id, as this worker delivers to it.
@@ -104,6 +114,7 @@ impl Context {
 /// An [`Operation`] with its types erased, so that all fit into one list.
 pub struct Endpoint {
     pub route: Route,
+    pub limiting: Limiting,
     pub input: fn(&mut SchemaGenerator) -> Schema,
     pub answer: fn(&mut SchemaGenerator) -> Schema,
     pub(crate) run: fn(&Context, Value) -> BoxFuture<'_, Result<Value>>,
@@ -114,11 +125,17 @@ impl Endpoint {
     pub(crate) const fn of<O: Operation>() -> Self {
         Self {
             route: O::ROUTE,
+            limiting: Limiting::Refused,
             input: O::json_schema,
             answer: SchemaGenerator::subschema_for::<O::Answer>,
             run: run::<O>,
             for_worker: for_worker::<O>,
         }
+    }
+
+    /// Opens the operation to tokens that are limited to destinations.
+    pub(crate) const fn limited(self, limiting: Limiting) -> Self {
+        Self { limiting, ..self }
     }
 }
 

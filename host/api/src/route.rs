@@ -47,6 +47,21 @@ pub enum Scope {
     Installation,
 }
 
+/// How an operation serves a token that is limited to destinations.
+///
+/// It is not a part of [`Route`], because one route is often written as a variation of another, and would inherit it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Limiting {
+    /// Such a token cannot use it.
+    Refused,
+    /// It concerns nothing but the `job`, `destination` or `answer` that the request names. Such a token must name one.
+    BySubject,
+    /// It leaves out whatever is not at `Context::destinations`.
+    ByFilter,
+    /// It tells only of the caller.
+    NotNeeded,
+}
+
 impl Route {
     pub const SMALL_BODY_BYTES: usize = 64 << 10;
 

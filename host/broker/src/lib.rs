@@ -12,11 +12,13 @@
 //! A wake-up may be received more than once, and its job may no longer be queued by then.
 
 mod nats;
+mod nats_settings;
 mod publisher;
 mod receiver;
 mod wakeup;
 
 pub use nats::Nats;
+pub use nats_settings::NatsSettings;
 pub use publisher::Publisher;
 pub use receiver::{Receiver, Subscription};
 pub use wakeup::{BrokerError, Published, Wakeup};

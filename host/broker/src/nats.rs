@@ -9,17 +9,18 @@ use std::time::Duration;
 
 use async_nats::connection::State;
 use async_nats::jetstream::consumer::{AckPolicy, PullConsumer, pull};
-use async_nats::jetstream::context::{GetStreamErrorKind, PublishError, PublishErrorKind};
-use async_nats::jetstream::stream::{self, RetentionPolicy, StorageType};
+use async_nats::jetstream::context::{CreateStreamErrorKind, GetStreamErrorKind, PublishError, PublishErrorKind};
+use async_nats::jetstream::stream::{self, ConsumerErrorKind, DiscardPolicy, RetentionPolicy, StorageType};
 use async_nats::jetstream::{self, AckKind, ErrorCode};
-use async_nats::{Client, ConnectOptions, HeaderMap, ServerAddr};
+use async_nats::{Client, Event, HeaderMap};
 use futures::future::{BoxFuture, try_join_all};
 use futures::{StreamExt, TryStreamExt};
 use time::OffsetDateTime;
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::{Mutex, Notify, watch};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
+use crate::nats_settings::NatsSettings;
 use crate::wakeup::{BrokerError, Hold, Published, Wakeup};
 
 const STREAM: &str = "WAYBILL";
@@ -27,6 +28,11 @@ const SUBJECTS: &str = "waybill.wake.*";
 /// A subject outside the stream. Its messages only shorten the workers' wait.
 const HINT: &str = "waybill.hint";
 const ANSWER_WITHIN: Duration = Duration::from_secs(4);
+const SIZE_REFUSED: [ErrorCode; 3] = [
+    ErrorCode::STREAM_MAX_BYTES_REQUIRED,
+    ErrorCode::STREAM_MAX_STREAM_BYTES_EXCEEDED,
+    ErrorCode::STORAGE_RESOURCES_EXCEEDED,
+];
 
 /// A connection to NATS that reconnects by itself. It is cheap to clone.
 #[derive(Debug, Clone)]
@@ -37,6 +43,10 @@ struct Connection {
     client: Client,
     context: jetstream::Context,
     place: String,
+    /// Why the last try to connect failed, as the end of a sentence. It is empty after a success.
+    trouble: watch::Receiver<String>,
+    replicas: u8,
+    max_bytes: Option<u32>,
     /// By destination, each with the time at which its stream was created.
     consumers: Mutex<HashMap<Uuid, (OffsetDateTime, PullConsumer)>>,
     hinted: Arc<Notify>,
@@ -44,23 +54,25 @@ struct Connection {
 }
 
 impl Nats {
-    /// `urls`: separated by commas; the first may have `user:password@` or `token@`. Succeeds also while no server answers.
-    pub fn connect(urls: &str) -> BoxFuture<'_, Result<Self, async_nats::Error>> {
+    /// Succeeds also while no server answers.
+    pub fn connect(settings: &NatsSettings) -> BoxFuture<'_, Result<Self, async_nats::Error>> {
         Box::pin(async move {
-            let servers: Vec<ServerAddr> = urls.split(',').map(|url| url.trim().parse()).collect::<Result<_, _>>()?;
+            let (servers, options) = settings.options()?;
             let places: Vec<_> = servers.iter().map(|server| format!("{}:{}", server.host(), server.port())).collect();
-            let plain = |text| percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned();
-            let options = match servers.first().map(|server| (server.username(), server.password())) {
-                Some((Some(user), Some(password))) => {
-                    ConnectOptions::with_user_and_password(plain(user), plain(password))
-                }
-                Some((Some(token), None)) => ConnectOptions::with_token(plain(token)),
-                Some((None, _)) | None => ConnectOptions::new(),
-            };
+            let (report, trouble) = watch::channel(String::new());
             let client = options
                 .name("waybill")
                 .ping_interval(Duration::from_secs(5))
                 .retry_on_initial_connect()
+                .event_callback(move |event| {
+                    match event {
+                        Event::Connected => drop(report.send_replace(String::new())),
+                        Event::ClientError(error) => drop(report.send_replace(format!(" ({error})"))),
+                        Event::ServerError(error) => tracing::warn!(%error, "NATS reports an error"),
+                        _ => {}
+                    }
+                    std::future::ready(())
+                })
                 .connect(&*servers)
                 .await?;
             let (mut hints, hinted) = (client.subscribe(HINT).await?, Arc::new(Notify::new()));
@@ -72,8 +84,9 @@ impl Nats {
             });
             let place = places.join(", ");
             if !matches!(tokio::time::timeout(ANSWER_WITHIN, client.flush()).await, Ok(Ok(()))) {
+                let why = trouble.borrow().clone();
                 tracing::error!(
-                    "the broker, NATS at {place}, cannot be reached or refuses the login; jobs wait until it answers"
+                    "the broker, NATS at {place}, cannot be reached or refuses the login{why}; jobs wait until it answers"
                 );
             }
             let context = jetstream::new(client.clone());
@@ -81,6 +94,9 @@ impl Nats {
                 client,
                 context,
                 place,
+                trouble,
+                replicas: settings.replicas,
+                max_bytes: settings.max_bytes,
                 consumers: Mutex::default(),
                 hinted,
                 _hints: AbortOnDropHandle::new(hints),
@@ -108,7 +124,7 @@ impl Nats {
     }
 
     /// True if the stream had to be created: every wake-up that it had is lost.
-    pub fn ensure_stream(&self, replicas: usize) -> BoxFuture<'_, Result<bool, BrokerError>> {
+    pub fn ensure_stream(&self) -> BoxFuture<'_, Result<bool, BrokerError>> {
         self.ask(
             "ensure_stream",
             Box::pin(async move {
@@ -121,11 +137,19 @@ impl Nats {
                     retention: RetentionPolicy::WorkQueue,
                     storage: StorageType::File,
                     duplicate_window: Duration::from_mins(10),
-                    num_replicas: replicas,
+                    num_replicas: self.0.replicas.into(),
+                    max_bytes: self.0.max_bytes.map_or(-1, i64::from),
+                    // A full stream refuses a wake-up, which then stays in the outbox, and drops none that it has.
+                    discard: DiscardPolicy::New,
                     ..stream::Config::default()
                 };
-                self.0.context.create_stream(config).await?;
-                Ok(true)
+                let Err(error) = self.0.context.create_stream(config).await else { return Ok(true) };
+                Err(match error.kind() {
+                    CreateStreamErrorKind::JetStream(said) if SIZE_REFUSED.contains(&said.error_code()) => {
+                        format!("{error}; set [broker] max_bytes to a size that the account allows").into()
+                    }
+                    _ => error.into(),
+                })
             }),
         )
     }
@@ -183,30 +207,34 @@ impl Nats {
                 let filled: HashSet<String> = info.map_ok(|(subject, _)| subject).try_collect().await?;
                 let asked: Vec<Uuid> =
                     served.iter().copied().filter(|destination| filled.contains(&subject(*destination))).collect();
-                let mut received = Vec::new();
+                // Any worker may delete the consumer of a destination without wake-ups.
+                self.0.consumers.lock().await.retain(|destination, _| asked.contains(destination));
+                let (mut received, mut failure) = (Vec::new(), None);
                 for (index, destination) in asked.iter().copied().enumerate() {
                     let share = most.saturating_sub(received.len()).div_ceil(asked.len() - index);
                     if share == 0 {
                         break;
                     }
-                    // It is put back only if it worked.
-                    let kept = self.0.consumers.lock().await.remove(&destination).filter(|(of, _)| *of == created);
-                    let consumer = match kept {
-                        Some((_, consumer)) => consumer,
-                        None => {
-                            stream
-                                .get_or_create_consumer(&destination.to_string(), consumer_config(destination, hold))
-                                .await?
-                        }
+                    // One destination's failure keeps back no other's wake-ups.
+                    let fetched = async {
+                        // It is put back only if it worked.
+                        let kept = self.0.consumers.lock().await.remove(&destination).filter(|(of, _)| *of == created);
+                        let consumer = match kept {
+                            Some((_, consumer)) => consumer,
+                            None => open_consumer(&stream, destination, hold, &filled).await?,
+                        };
+                        fetch(&consumer, destination, share, &mut received).await?;
+                        self.0.consumers.lock().await.insert(destination, (created, consumer));
+                        Ok::<_, async_nats::Error>(())
                     };
-                    let mut messages = consumer.fetch().max_messages(share).messages().await?;
-                    while let Some(message) = messages.try_next().await? {
-                        match wakeup(&message, destination) {
-                            Some(wakeup) => received.push(wakeup),
-                            None => message.ack_with(AckKind::Term).await?,
-                        }
+                    if let Err(error) = fetched.await {
+                        failure = Some(format!("destination {destination}: {error}"));
                     }
-                    self.0.consumers.lock().await.insert(destination, (created, consumer));
+                }
+                match failure {
+                    Some(error) if received.is_empty() => return Err(error.into()),
+                    Some(error) => tracing::warn!(%error, "could not receive the wake-ups of every destination"),
+                    None => {}
                 }
                 Ok(received)
             }),
@@ -234,7 +262,8 @@ impl Nats {
         Box::pin(async move {
             let named = |what: &str| format!("NATS at {}: {what}", self.0.place).into();
             if !self.is_connected() {
-                return Err(BrokerError::Unreachable { act, source: named("not connected") });
+                let why = format!("not connected{}", self.0.trouble.borrow().as_str());
+                return Err(BrokerError::Unreachable { act, source: named(&why) });
             }
             let late = |_| BrokerError::Unanswered { act, source: named("no answer in time") };
             tokio::time::timeout(ANSWER_WITHIN, request).await.map_err(late)?.map_err(|error| {
@@ -253,6 +282,53 @@ impl Nats {
 
 fn subject(destination: Uuid) -> String {
     format!("waybill.wake.{destination}")
+}
+
+/// If the account allows no further consumer, this deletes one of a destination that has no wake-ups. That loses nothing,
+/// because a work queue keeps each message until it is acknowledged. `filled` has the subjects with wake-ups.
+async fn open_consumer(
+    stream: &stream::Stream<()>,
+    destination: Uuid,
+    hold: Duration,
+    filled: &HashSet<String>,
+) -> Result<PullConsumer, async_nats::Error> {
+    let (name, config) = (destination.to_string(), consumer_config(destination, hold));
+    let error = match stream.get_or_create_consumer(&name, config.clone()).await {
+        Ok(consumer) => return Ok(consumer),
+        Err(error) => error,
+    };
+    if !matches!(error.kind(), ConsumerErrorKind::JetStream(said) if said.error_code() == ErrorCode::MAXIMUM_CONSUMERS_LIMIT)
+    {
+        return Err(error.into());
+    }
+    let names: Vec<String> = stream.consumer_names().try_collect().await?;
+    let Some(idle) =
+        names.iter().find(|name| name.parse::<Uuid>().is_ok_and(|other| !filled.contains(&subject(other))))
+    else {
+        return Err(format!(
+            "{error}; its jobs wait until another destination has none, or the account allows more consumers"
+        )
+        .into());
+    };
+    stream.delete_consumer(idle).await?;
+    Ok(stream.get_or_create_consumer(&name, config).await?)
+}
+
+/// Adds to `received`, so that what came before a failure is not dropped.
+async fn fetch(
+    consumer: &PullConsumer,
+    destination: Uuid,
+    most: usize,
+    received: &mut Vec<Wakeup>,
+) -> Result<(), async_nats::Error> {
+    let mut messages = consumer.fetch().max_messages(most).messages().await?;
+    while let Some(message) = messages.try_next().await? {
+        match wakeup(&message, destination) {
+            Some(wakeup) => received.push(wakeup),
+            None => message.ack_with(AckKind::Term).await?,
+        }
+    }
+    Ok(())
 }
 
 /// The consumer has no limit on how often a wake-up is deferred, or on how many are deferred at once.

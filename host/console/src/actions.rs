@@ -44,7 +44,7 @@ fn input(visit: &Visit<'_>, route: &Route) -> Result<Map<String, Value>> {
     let known = visit.parameter("known").and_then(|known| serde_json::from_str(&known).ok());
     let mut input: Map<String, Value> =
         known.ok_or_else(|| OperationError::invalid("the form is damaged; load the page again"))?;
-    let (mut scope, mut roles, mut jobs) = (Vec::new(), Vec::new(), Map::new());
+    let (mut scope, mut roles, mut destinations, mut jobs) = (Vec::new(), Vec::new(), Vec::new(), Map::new());
     for (name, value) in visit.parameters.iter().map(|(name, value)| (name.as_str(), value.trim())) {
         match (name, name.strip_prefix("scope.")) {
             ("known" | "tenant" | "period_zone", _) => {}
@@ -62,6 +62,7 @@ fn input(visit: &Visit<'_>, route: &Route) -> Result<Map<String, Value>> {
             }
             _ if name.starts_with("jobs.") => drop(jobs.insert(name.replacen("jobs.", "", 1), value.into())),
             ("roles", _) => roles.push(value),
+            ("destinations", _) => destinations.push(value),
             ("file_removed" | "build_anew" | "started_again" | "exactly" | "dry_run", _) => {
                 input.insert(name.to_owned(), true.into());
             }
@@ -76,6 +77,9 @@ fn input(visit: &Visit<'_>, route: &Route) -> Result<Map<String, Value>> {
     }
     if !roles.is_empty() {
         input.insert("roles".to_owned(), roles.into());
+    }
+    if !destinations.is_empty() {
+        input.insert("destinations".to_owned(), destinations.into());
     }
     if route.takes_file {
         input.insert("scope".to_owned(), scope.iter().map(|(name, value)| format!("{name}={value}")).collect());

@@ -1,7 +1,7 @@
 //! The frame of every page, and the files that it loads.
 
 use maud::{DOCTYPE, Markup, html};
-use waybill_api::requests::{audit, installation, job_changes};
+use waybill_api::requests::{audit, installation, job_changes, overview};
 
 use crate::shown;
 use crate::visit::Visit;
@@ -64,7 +64,7 @@ pub(crate) fn framed(visit: &Visit<'_>, path: &str, page: &Page) -> String {
         ("/", "Today", "t", true),
         ("/jobs", "Jobs", "j", true),
         ("/partners", "Partners", "p", true),
-        ("/charts", "Charts", "c", true),
+        ("/charts", "Charts", "c", visit.may::<overview::ShowStatistics>()),
         ("/audit", "Audit", "a", visit.may::<audit::ReadAudit>()),
         ("/system", "System", "s", visit.may::<installation::ListHosts>()),
         ("/new", "New job", "n", visit.may::<job_changes::CreateJob>()),

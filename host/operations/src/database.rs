@@ -255,9 +255,15 @@ pub async fn accept(pool: &Pool, acceptance: LossAcceptance) -> Result<String, O
         }
         (false, _) => "Interrupted deliveries stay unknown until evidence settles them.",
     };
+    let warning = if acceptance.of == (LossOf::All { standing: true }) && !store::waits_for_standby(pool).await? {
+        " This server waits for no standby (synchronous_standby_names is empty), so a failover may lose commits and \
+         send files twice: make the standby synchronous."
+    } else {
+        ""
+    };
     match store::accept_loss(pool, acceptance).await? {
         LossAcceptanceOutcome::Recorded { system, timeline } => {
-            Ok(format!("{about} released on system {system}, timeline {timeline}{later}. {interrupted}"))
+            Ok(format!("{about} released on system {system}, timeline {timeline}{later}. {interrupted}{warning}"))
         }
         LossAcceptanceOutcome::NoSuchJob => Err(OperationError::not_found(
             "NotFound",

@@ -36,11 +36,22 @@ pub struct DestinationSummary {
     pub next: Option<String>,
 }
 
-pub async fn list(pool: &Pool, tenant: Uuid) -> Result<Vec<DestinationSummary>, OperationError> {
+pub async fn list(
+    pool: &Pool,
+    tenant: Uuid,
+    within: Option<&[Uuid]>,
+) -> Result<Vec<DestinationSummary>, OperationError> {
     let mut all = Vec::new();
-    for state in store::destinations_of(pool, tenant).await? {
+    for state in states(pool, tenant, within).await? {
         all.push(summarize(pool, state).await?);
     }
+    Ok(all)
+}
+
+/// A tenant's destinations. With `within`, only those to which a token is limited.
+pub async fn states(pool: &Pool, tenant: Uuid, within: Option<&[Uuid]>) -> Result<Vec<DestinationState>, StoreError> {
+    let mut all = store::destinations_of(pool, tenant).await?;
+    all.retain(|one| within.is_none_or(|within| within.contains(&one.id)));
     Ok(all)
 }
 
@@ -154,7 +165,14 @@ pub(crate) async fn resolve(pool: &store::Pool, tenant: Uuid, typed: &str) -> Re
     if let Ok(id) = typed.parse() {
         return Ok(Some(id));
     }
-    let all = store::destinations_of(pool, tenant).await?;
+    choose(&store::destinations_of(pool, tenant).await?, typed)
+}
+
+/// The one among these that has this id, this name, or an id that begins so.
+pub fn choose(all: &[DestinationState], typed: &str) -> Result<Option<Uuid>, OperationError> {
+    if let Ok(id) = typed.parse::<Uuid>() {
+        return Ok(all.iter().any(|one| one.id == id).then_some(id));
+    }
     match all.iter().find(|one| one.name == typed) {
         None if all.iter().any(|one| crate::ids::begins(one.id, typed)) => {
             crate::ids::choose(typed, all.iter().map(|one| one.id))

@@ -52,7 +52,7 @@ impl Examination {
         Ok(Self {
             health: health::read(pool).await?,
             hosts,
-            concerns: [attention::as_concerns(&problems.listed), health::concerns(pool, None).await?].concat(),
+            concerns: [attention::as_concerns(&problems.listed), health::concerns(pool, None, None).await?].concat(),
             problems,
             acknowledgments: findings::acknowledgments(pool).await?,
             short_counters: order::short_counters(pool).await?,
@@ -350,11 +350,28 @@ impl Examination {
                 self.hosts.iter().flat_map(|host| host.report.refused_bundles.clone()),
                 "A host that has an earlier version goes on delivering with that one. Correct the bundle.",
             ),
+            problem(
+                "reload",
+                self.each_host(|host| {
+                    host.report.reload_refused.then(|| "did not reload its configuration".to_owned())
+                }),
+                "It runs with its earlier settings, and its log says why. Correct the cause, and reload it again.",
+            ),
+            note(
+                "needs_restart",
+                self.each_host(|host| Some(host.report.needs_restart.join(", ")).filter(|keys| !keys.is_empty())),
+                "These keys have changed, and a reload does not apply them. Restart the host.",
+            ),
             problem("expiry", ending.chain(tokens), "These end within 14 days, or have ended. Renew them."),
             problem(
                 "keys",
                 expiries().filter_map(|one| Some(format!("{} cannot be used: {}", one.what, one.unusable.as_ref()?))),
                 "Jobs of these destinations wait, or their answers cannot be read if the key is for those. Correct the key, then run `waybill partner check`.",
+            ),
+            note(
+                "signs_finished_files",
+                self.hosts.iter().flat_map(|host| host.report.signs_finished_files.clone()),
+                "Whoever may create a job there can have a file of their choice signed with your key. Unless that is meant, set `files = false` under [destination.rules]. Otherwise limit tokens to their destinations, or set `approval = true`.",
             ),
             note(
                 "expiry_unknown",

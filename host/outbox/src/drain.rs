@@ -15,7 +15,7 @@ use waybill_store::{self as store, ClaimedEntry, OutboxAnswer, Pool, Setback, St
 use waybill_telemetry::metric::DRAINED;
 
 use crate::emitter::{Emission, Emitter};
-use crate::settings::{DispatcherError, DispatcherSettings, DrainPolicy};
+use crate::settings::{DispatcherError, DispatcherSettings, DrainPolicy, check_settings};
 
 pub struct Drain {
     /// The channel of the outbox whose entries are drained.
@@ -46,13 +46,7 @@ pub struct Drained {
 impl Drain {
     /// Refuses settings under which entries would be emitted twice without need.
     pub fn checked(self) -> Result<Self, DispatcherError> {
-        let DispatcherSettings { page, lease, publish_timeout, .. } = self.settings;
-        if page == 0 {
-            return Err(DispatcherError::EmptyPage);
-        }
-        if lease <= publish_timeout {
-            return Err(DispatcherError::LeaseTooShort { lease, page, publish_timeout });
-        }
+        check_settings(&self.settings)?;
         let refusals =
             OutboxAnswer::ALL.into_iter().filter(|answer| *answer != OutboxAnswer::Applied).map(OutboxAnswer::as_str);
         for outcome in refusals.chain(["published", "duplicate", "deferred", "failed", "dead_lettered"]) {

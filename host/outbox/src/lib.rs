@@ -9,4 +9,4 @@ mod settings;
 
 pub use drain::{Drain, Drained};
 pub use emitter::{Emission, Emitter};
-pub use settings::{DispatcherError, DispatcherSettings, DrainPolicy};
+pub use settings::{DispatcherError, DispatcherSettings, DrainPolicy, check_settings};

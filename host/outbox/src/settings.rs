@@ -32,6 +32,18 @@ impl DispatcherSettings {
     }
 }
 
+/// Refuses settings under which entries would be emitted twice without need, or never.
+pub fn check_settings(settings: &DispatcherSettings) -> Result<(), DispatcherError> {
+    let DispatcherSettings { page, lease, publish_timeout, .. } = *settings;
+    if page == 0 {
+        return Err(DispatcherError::EmptyPage);
+    }
+    if lease <= publish_timeout {
+        return Err(DispatcherError::LeaseTooShort { lease, page, publish_timeout });
+    }
+    Ok(())
+}
+
 /// Why a dispatcher cannot work as it is set up.
 #[derive(Debug, thiserror::Error)]
 pub enum DispatcherError {

@@ -2,58 +2,83 @@
 
 use std::time::Duration;
 
-use sqlx::postgres::PgConnectOptions;
+use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use tokio_postgres::config::ChannelBinding;
 use url::Url;
 
-use crate::parameters::{AddressError, Parameters};
+use crate::parameters::{AddressError, LOGIN, Parameters};
+use crate::target::Target;
 use crate::tls::{self, Files};
 
 pub struct Address {
-    pub options: PgConnectOptions,
+    /// At least one, in the order in which they are tried.
+    pub servers: Vec<Server>,
+    pub target: Target,
+    /// For each server.
     pub connect_timeout: Option<Duration>,
+}
+
+/// One of an address's servers.
+pub struct Server {
+    pub options: PgConnectOptions,
     pub(crate) files: Files,
+    pub(crate) channel_binding: ChannelBinding,
 }
 
 impl Address {
     /// The certificate files that it uses.
     pub fn certificates(self) -> impl Iterator<Item = String> {
-        self.files.root.into_iter().chain(self.files.own.map(|(certificate, _)| certificate))
+        let files = self.servers.into_iter().map(|server| server.files);
+        files.flat_map(|files| files.root.into_iter().chain(files.own.map(|(certificate, _)| certificate)))
+    }
+
+    /// Where its servers are, without user and password.
+    pub fn place(&self) -> String {
+        self.servers.iter().map(|server| place(&server.options)).collect::<Vec<_>>().join(", ")
+    }
+
+    /// True if it has `channel_binding=require`.
+    pub fn requires_channel_binding(&self) -> bool {
+        self.servers.iter().any(|server| server.channel_binding == ChannelBinding::Require)
     }
 }
 
-/// Reads a URL. `login` takes the place of its user, and of `{login}` in `sslcert` and `sslkey`.
+/// Reads the URL of Waybill's own database. `login` takes the place of its user, or of `{login}` in that user, and of
+/// `{login}` in `sslcert` and `sslkey`.
+///
+/// sqlx cannot bind a login to its TLS channel. So `channel_binding=require` makes it verify the server's certificate
+/// and name, which is the other way to keep out a server in the middle.
 pub fn parse(text: &str, login: Option<&str>) -> Result<Address, AddressError> {
-    let (base, query) = text.trim().split_once('?').unwrap_or((text.trim(), ""));
-    let mut parameters = Parameters::read(query)?;
-    let mut url = base_url(base, &mut parameters)?;
+    let (hosts, mut parameters) = split(text)?;
     if let Some(login) = login {
+        let pattern = parameters.get("user").filter(|user| user.contains(LOGIN)).unwrap_or(LOGIN);
+        let user = pattern.replace(LOGIN, login);
         // This must happen before sqlx consults the password file.
-        parameters.set("user", login);
+        parameters.set("user", &user);
     }
-    parameters.refuse_unsupported()?;
-    for name in [
-        "host",
-        "hostaddr",
-        "port",
-        "dbname",
-        "user",
-        "password",
-        "application_name",
-        "options",
-        "statement-cache-capacity",
-    ] {
-        url.query_pairs_mut().extend_pairs(parameters.get(name).map(|value| (name, value)));
+    let mode = parameters.get("sslmode").unwrap_or("prefer").to_lowercase();
+    if channel_binding(&parameters)? == ChannelBinding::Require
+        && ["allow", "prefer", "require", "verify-ca"].contains(&mode.as_str())
+    {
+        parameters.set("sslmode", "verify-full");
     }
-    url.query_pairs_mut().extend_pairs(parameters.settings());
-    let options: PgConnectOptions = url.as_str().parse().map_err(|_| AddressError::Form)?;
-    let seconds = parameters.get("connect_timeout").map(str::parse::<u32>).transpose();
-    let seconds = seconds.map_err(|_| AddressError::parameter("connect_timeout", "must be a number of seconds"))?;
-    let (options, files) = tls::apply(options, &parameters)?;
-    let connect_timeout = seconds.filter(|seconds| *seconds > 0).map(|seconds| Duration::from_secs(seconds.into()));
-    Ok(Address { options, connect_timeout, files })
+    let address = read(hosts, &parameters, login)?;
+    match address.target {
+        Target::Any | Target::ReadWrite | Target::Primary => Ok(address),
+        Target::ReadOnly | Target::Standby | Target::PreferStandby => Err(AddressError::parameter(
+            "target_session_attrs",
+            "must be any, read-write or primary, because Waybill writes to this database",
+        )),
+    }
 }
 
-/// Where the database is, without user and password.
+/// Reads the URL of a database that queries read.
+pub fn parse_source(text: &str) -> Result<Address, AddressError> {
+    let (hosts, parameters) = split(text)?;
+    read(hosts, &parameters, None)
+}
+
+/// Where one server's database is, without user and password.
 pub fn place(options: &PgConnectOptions) -> String {
     let host = options.get_socket().map_or(options.get_host().into(), |socket| socket.display().to_string());
     format!("{host}:{}/{}", options.get_port(), options.get_database().unwrap_or_default())
@@ -68,17 +93,99 @@ pub fn is_tls_failure(error: &sqlx::Error) -> bool {
     }
 }
 
-/// Reduces the URL to its host. The rest moves to the parameters, because psql allows a user without a host.
-fn base_url(base: &str, parameters: &mut Parameters) -> Result<Url, AddressError> {
+/// Reduces the URL to its hosts. The rest moves to the parameters, because psql allows a user without a host.
+fn split(text: &str) -> Result<(&str, Parameters), AddressError> {
+    let (base, query) = text.trim().split_once('?').unwrap_or((text.trim(), ""));
+    let mut parameters = Parameters::read(query)?;
     let rest = base.strip_prefix("postgres://").or(base.strip_prefix("postgresql://")).ok_or(AddressError::Form)?;
     let (authority, database) = rest.split_once('/').unwrap_or((rest, ""));
-    let (login, host) = authority.rsplit_once('@').unwrap_or(("", authority));
-    if host.contains(',') || parameters.get("host").is_some_and(|host| host.contains(',')) {
-        return Err(AddressError::parameter("host", "names several servers; use one name that leads to the primary"));
-    }
+    let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
     let (user, password) = login.split_once(':').unwrap_or((login, ""));
     parameters.set_default("user", user)?;
     parameters.set_default("password", password)?;
     parameters.set_default("dbname", database)?;
-    Url::parse(&format!("postgres://{host}/")).map_err(|_| AddressError::Form)
+    Ok((hosts, parameters))
+}
+
+fn read(hosts: &str, parameters: &Parameters, login: Option<&str>) -> Result<Address, AddressError> {
+    parameters.refuse_unsupported()?;
+    let seconds = parameters.get("connect_timeout").map(str::parse::<u32>).transpose();
+    let seconds = seconds.map_err(|_| AddressError::parameter("connect_timeout", "must be a number of seconds"))?;
+    let connect_timeout = seconds.filter(|seconds| *seconds > 0).map(|seconds| Duration::from_secs(seconds.into()));
+    let servers = urls(hosts, parameters)?.into_iter().map(|url| server(url, parameters, login));
+    Ok(Address { servers: servers.collect::<Result<_, _>>()?, target: Target::of(parameters)?, connect_timeout })
+}
+
+/// A URL for each server, with only its host and port. The parameters `host`, `hostaddr` and `port` may be lists too.
+fn urls(hosts: &str, parameters: &Parameters) -> Result<Vec<Url>, AddressError> {
+    let count = parameters.get("host").or(parameters.get("hostaddr")).unwrap_or(hosts).split(',').count();
+    let unequal = |name: &str| AddressError::parameter(name, "must have one entry for each server");
+    if ![1, count].contains(&hosts.split(',').count()) {
+        return Err(unequal(if parameters.get("host").is_some() { "host" } else { "hostaddr" }));
+    }
+    let urls = hosts.split(',').cycle().take(count).map(|host| Url::parse(&format!("postgres://{host}/")));
+    let mut urls = urls.collect::<Result<Vec<_>, _>>().map_err(|_| AddressError::Form)?;
+    for name in ["host", "hostaddr", "port"] {
+        let Some(list) = parameters.get(name) else { continue };
+        let is_one_for_all = name == "port" && !list.contains(',');
+        if list.split(',').count() != count && !is_one_for_all {
+            return Err(unequal(name));
+        }
+        for (url, entry) in urls.iter_mut().zip(list.split(',').cycle()).filter(|(_, entry)| !entry.is_empty()) {
+            url.query_pairs_mut().append_pair(name, entry);
+        }
+    }
+    Ok(urls)
+}
+
+fn server(mut url: Url, parameters: &Parameters, login: Option<&str>) -> Result<Server, AddressError> {
+    for name in ["dbname", "user", "password", "application_name", "options", "statement-cache-capacity"] {
+        url.query_pairs_mut().extend_pairs(parameters.get(name).map(|value| (name, value)));
+    }
+    url.query_pairs_mut().extend_pairs(parameters.settings());
+    let options: PgConnectOptions = url.as_str().parse().map_err(|_| AddressError::Form)?;
+    let (options, files) = tls::apply(options, parameters, login)?;
+    let channel_binding = channel_binding(parameters)?;
+    if channel_binding == ChannelBinding::Require && matches!(options.get_ssl_mode(), PgSslMode::Disable) {
+        return Err(AddressError::parameter("channel_binding", "needs TLS, so neither sslmode=disable nor a socket"));
+    }
+    Ok(Server { options, files, channel_binding })
+}
+
+fn channel_binding(parameters: &Parameters) -> Result<ChannelBinding, AddressError> {
+    match parameters.get("channel_binding").unwrap_or("disable").to_lowercase().as_str() {
+        "disable" => Ok(ChannelBinding::Disable),
+        "prefer" => Ok(ChannelBinding::Prefer),
+        "require" => Ok(ChannelBinding::Require),
+        _ => Err(AddressError::parameter("channel_binding", "must be disable, prefer or require")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn servers_are_listed_in_each_way_that_psql_knows() {
+        for (url, place) in [
+            ("postgres://a:1,b:2,[::1]:3/x", "a:1/x, b:2/x, [::1]:3/x"),
+            ("postgres:///x?host=a,b&port=1", "a:1/x, b:1/x"),
+            ("postgres:///x?host=a,/run&port=1,2", "a:1/x, /run:2/x"),
+            ("postgres://a,b/x?hostaddr=127.0.0.1,127.0.0.2&port=1", "127.0.0.1:1/x, 127.0.0.2:1/x"),
+        ] {
+            assert_eq!(parse(url, None).unwrap().place(), place);
+        }
+        let error = parse("postgres://a,b/x?port=1,2,3", None).err().unwrap();
+        assert_eq!(error.to_string(), "its parameter `port` must have one entry for each server");
+    }
+
+    #[test]
+    fn a_login_replaces_the_user_unless_that_is_a_pattern() {
+        for (written, sent) in
+            [("boss", "waybill_api"), ("{login}.ref", "waybill_api.ref"), ("%7Blogin%7D%40db", "waybill_api@db")]
+        {
+            let address = parse(&format!("postgres://{written}@a/x"), Some("waybill_api")).unwrap();
+            assert_eq!(address.servers[0].options.get_username(), sent);
+        }
+    }
 }

@@ -5,13 +5,13 @@ use std::error::Error;
 
 use sqlx::ConnectOptions;
 use sqlx::postgres::PgSslMode;
-use tokio_postgres::config::{ChannelBinding, Config, SslMode};
+use tokio_postgres::config::{Config, SslMode};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use crate::address::Address;
+use crate::address::Server;
 use crate::certificates::{CertificateCheck, tls_client};
 
-impl Address {
+impl Server {
     pub fn client(&self) -> Result<(Config, MakeRustlsConnect), Box<dyn Error + Send + Sync>> {
         let (options, mut config) = (&self.options, Config::new());
         match options.get_socket() {
@@ -29,7 +29,7 @@ impl Address {
         if let Some(settings) = options.get_options() {
             config.options(settings);
         }
-        config.channel_binding(ChannelBinding::Disable).ssl_mode(match options.get_ssl_mode() {
+        config.channel_binding(self.channel_binding).ssl_mode(match options.get_ssl_mode() {
             PgSslMode::Disable => SslMode::Disable,
             PgSslMode::Allow | PgSslMode::Prefer => SslMode::Prefer,
             PgSslMode::Require | PgSslMode::VerifyCa | PgSslMode::VerifyFull => SslMode::Require,

@@ -7,8 +7,10 @@ mod address;
 mod certificates;
 mod client;
 mod parameters;
+mod target;
 mod tls;
 
-pub use address::{Address, is_tls_failure, parse, place};
+pub use address::{Address, Server, is_tls_failure, parse, parse_source, place};
 pub use certificates::{CertificateCheck, tls_client};
 pub use parameters::AddressError;
+pub use target::Target;

@@ -16,6 +16,9 @@ impl AddressError {
     }
 }
 
+/// In a user's name or a certificate's path, this stands for each of the host's logins.
+pub(crate) const LOGIN: &str = "{login}";
+
 pub(crate) struct Parameters(BTreeMap<String, String>);
 
 /// The environment variables that affect security, and so must not be ignored.
@@ -91,9 +94,11 @@ impl Parameters {
                 | "sslrootcert"
                 | "sslcert"
                 | "sslkey"
+                | "channel_binding"
+                | "target_session_attrs"
                 | "statement-cache-capacity" => continue,
-                "channel_binding" | "gssencmode" => &["disable", "prefer"],
-                "target_session_attrs" => &["any"],
+                "gssencmode" => &["disable", "prefer"],
+                "load_balance_hosts" => &["disable"],
                 "client_encoding" => &["UTF8", "UTF-8"],
                 "ssl_min_protocol_version" => &["TLSv1.2"],
                 "sslcompression" | "keepalives" => &["0"],

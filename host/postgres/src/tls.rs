@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
 
-use crate::parameters::{AddressError, Parameters};
+use crate::parameters::{AddressError, LOGIN, Parameters};
 
 /// The authorities that this machine trusts, or those of `SSL_CERT_FILE`, as PEM.
 pub(crate) static SYSTEM_ROOTS: LazyLock<String> = LazyLock::new(|| {
@@ -29,6 +29,7 @@ pub(crate) struct Files {
 pub(crate) fn apply(
     mut options: PgConnectOptions,
     parameters: &Parameters,
+    login: Option<&str>,
 ) -> Result<(PgConnectOptions, Files), AddressError> {
     let root = parameters.get("sslrootcert").map(str::to_owned).or_else(|| in_home("root.crt"));
     let system = root.as_deref() == Some("system");
@@ -82,7 +83,7 @@ pub(crate) fn apply(
     let own = |name, default| {
         let path = parameters
             .get(name)
-            .map(|path| path.replace("{login}", options.get_username()))
+            .map(|path| path.replace(LOGIN, login.unwrap_or(options.get_username())))
             .or_else(|| in_home(default));
         path.map(|path| readable(name, path)).transpose()
     };

@@ -1,4 +1,4 @@
-//! Who may do what, for which tenant.
+//! Who may do what, for which tenant, and at which of its destinations.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -56,6 +56,9 @@ pub struct Grant {
     pub role: AccessRole,
     /// Null: all tenants, and the installation itself.
     pub tenant: Option<Uuid>,
+    /// The destinations to which the token is limited. Absent: all of the tenant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub destinations: Option<Vec<Uuid>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -69,7 +72,22 @@ impl Grants {
     /// Each of these roles for each of these tenants.
     pub fn of(roles: &[AccessRole], tenants: &[Option<Uuid>]) -> Self {
         let roles = AccessRole::ALL.into_iter().filter(|role| roles.contains(role));
-        Self(roles.flat_map(|role| tenants.iter().map(move |&tenant| Grant { role, tenant })).collect())
+        Self(
+            roles
+                .flat_map(|role| tenants.iter().map(move |&tenant| Grant { role, tenant, destinations: None }))
+                .collect(),
+        )
+    }
+
+    /// The same roles, at these destinations only.
+    #[must_use]
+    pub fn limited_to(self, destinations: &[Uuid]) -> Self {
+        Self(self.0.into_iter().map(|grant| Grant { destinations: Some(destinations.to_vec()), ..grant }).collect())
+    }
+
+    /// The destinations to which they are limited, if any. The limit holds for all roles, and the other methods ignore it.
+    pub fn destinations(&self) -> Option<&[Uuid]> {
+        self.0.iter().find_map(|grant| grant.destinations.as_deref())
     }
 
     /// Whether they give this role for a tenant or, without one, for the installation.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use waybill_broker::Nats;
 use waybill_delivery::Worker;
@@ -20,6 +21,8 @@ use crate::assembly::Assembly;
 use crate::config::Config;
 use crate::database::report_database;
 pub use crate::database::{Embedded, connect, embedded_url, has_embedded, start_embedded};
+pub use crate::reload::ReadConfig;
+use crate::reload::{LastReload, Reloader};
 
 /// The longest pause between the two scans of the partners directory at start.
 const LONGEST_GAP: Duration = Duration::from_secs(2);
@@ -38,6 +41,7 @@ pub struct Host {
     grace: Duration,
     summary: String,
     api_url: Option<String>,
+    reloader: Option<Reloader>,
 }
 
 impl Host {
@@ -45,11 +49,10 @@ impl Host {
     /// compiled while the host runs, so that one large component does not delay the other partners.
     pub async fn start(config: &Config, shutdown: CancellationToken) -> anyhow::Result<Self> {
         waybill_telemetry::metric::collect();
-        let has = |role| config.host.roles.contains(&role) && (role != HostRole::Api || config.http.listen.is_some());
-        let nats = match config.broker.nats_url.as_ref().filter(|_| has(HostRole::Worker) || has(HostRole::Upkeep)) {
-            Some(url) => {
-                Some(Nats::connect(url).await.map_err(|error| anyhow!("[broker] nats_url cannot be used: {error}"))?)
-            }
+        waybill_telemetry::trace::name_ignored_variables();
+        let has = |role| config.runs(role);
+        let nats = match config.broker.nats().filter(|_| has(HostRole::Worker) || has(HostRole::Upkeep)) {
+            Some(settings) => Some(Nats::connect(&settings).await.map_err(|error| anyhow!("[broker] {error}"))?),
             None => None,
         };
         let duties = Duties::until(&shutdown);
@@ -62,6 +65,9 @@ impl Host {
             duties,
             pools: Vec::new(),
             console: ConsoleAddress::default(),
+            channels: None,
+            provider: None,
+            last_reload: watch::Sender::new(LastReload::default()),
         };
         parts.console.offer(config.http.public_url.as_deref());
         let worker = if has(HostRole::Worker) { Some(Box::pin(parts.worker()).await?) } else { None };
@@ -71,7 +77,7 @@ impl Host {
         let url = Box::pin(parts.http(has(HostRole::Api))).await?;
         parts.console.offer(url.as_deref().filter(|_| has(HostRole::Api)));
         let pool = parts.any_pool()?;
-        report_database(&pool).await?;
+        report_database(config, &pool).await?;
         let (registrar, served) = Box::pin(registrar(&mut parts)).await?.unzip();
         Box::pin(parts.heartbeat(
             HostRole::ALL.into_iter().filter(|role| has(*role)).collect(),
@@ -96,7 +102,22 @@ impl Host {
             grace: config.worker.shutdown(),
             summary: served.into_iter().chain(listening).collect(),
             api_url: url.filter(|_| has(HostRole::Api)),
+            reloader: Some(Reloader {
+                started: config.clone(),
+                channels: parts.channels,
+                provider: parts.provider,
+                last: parts.last_reload,
+            }),
         })
+    }
+
+    /// Makes the host reload its configuration whenever `requests` is notified. That needs a runtime with several threads.
+    #[must_use]
+    pub fn reloading(mut self, requests: Arc<Notify>, read: ReadConfig) -> Self {
+        if let Some(reloader) = self.reloader.take() {
+            self.duties.get_mut().add_endless(reloader.run(requests, read));
+        }
+        self
     }
 
     pub fn summary(&self) -> String {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use waybill_answers::AnswerFetcher;
 use waybill_api::relay::Responder;
@@ -26,11 +26,14 @@ use waybill_upkeep::{
     self as upkeep, Duties, Reconciler, ReconcilerSettings, Recovery, RecoverySettings, StreamKeeper,
 };
 use waybill_web::links::ConsoleAddress;
-use waybill_web::{Server, notify, webhooks};
+use waybill_web::{CurrentProvider, Server};
 
+use crate::channels::{Channels, DrainParts};
+use crate::check::NOTHING_TO_DO;
 use crate::config::Config;
 use crate::expiries::Expiries;
 use crate::heartbeat::Heartbeat;
+use crate::reload::LastReload;
 use crate::{database, logins};
 
 /// How long a received wake-up is kept from other workers; policy and claim fit into it many times.
@@ -49,11 +52,15 @@ pub(crate) struct Assembly<'a> {
     pub duties: Duties,
     pub pools: Vec<Pool>,
     pub console: ConsoleAddress,
+    /// The parts that a reload exchanges, if the host has them.
+    pub channels: Option<Channels>,
+    pub provider: Option<CurrentProvider>,
+    pub last_reload: watch::Sender<LastReload>,
 }
 
 impl Assembly<'_> {
     async fn open(&mut self, role: Role, connections: u32) -> anyhow::Result<Pool> {
-        let pool = database::open(self.config, self.config.database_url()?, role, connections).await?;
+        let pool = database::open(self.config, role, connections).await?;
         self.pools.push(pool.clone());
         Ok(pool)
     }
@@ -65,9 +72,7 @@ impl Assembly<'_> {
 
     /// For what every host does, whatever its roles.
     pub fn any_pool(&self) -> anyhow::Result<Pool> {
-        self.pool(&[Role::Api, Role::Recovery, Role::Worker]).context(
-            "this host has nothing to do: give it the role worker or upkeep, or set [http] listen for the role api",
-        )
+        self.pool(&[Role::Api, Role::Recovery, Role::Worker]).context(NOTHING_TO_DO)
     }
 
     pub async fn worker(&mut self) -> anyhow::Result<Worker> {
@@ -168,7 +173,7 @@ impl Assembly<'_> {
             |(uploads, pool)| Box::pin(uploads.sweep(pool)),
         );
         if let Some(nats) = self.nats.clone() {
-            let keeper = StreamKeeper::new(nats, config.broker.replicas.into(), pool);
+            let keeper = StreamKeeper::new(nats, pool);
             self.duties.every("stream_keeper", seconds(2), keeper, |duty| Box::pin(duty.run_once()));
         }
         Ok(())
@@ -198,20 +203,11 @@ impl Assembly<'_> {
         let every = Duration::from_millis(given.poll_milliseconds);
         let wake = self.duties.every("dispatcher", every, dispatcher, |duty| Box::pin(duty.run_once()));
         self.duties.add_endless(upkeep::relay_outbox_hints(pool.clone(), wake));
-        for webhook in &self.config.webhook {
-            let drain =
-                webhooks::drain(webhook, pool.clone(), &owner, policy, self.console.clone(), self.stop.clone())?
-                    .checked()?;
-            store::events::subscribe(&pool, &drain.channel, &webhook.events, webhook.tenant).await?;
-            self.duties.every("webhook", every, drain, |duty| Box::pin(duty.run_once()));
-        }
-        for settings in &self.config.notify {
-            let channel = notify::Channel::new(settings, self.console.clone())?;
-            let drain = channel.drain(pool.clone(), &owner, policy, self.stop.clone()).checked()?;
-            let events: Vec<_> = notify::EVENTS.into_iter().filter(|_| settings.enabled).map(str::to_owned).collect();
-            store::events::subscribe(&pool, &drain.channel, &events, None).await?;
-            self.duties.every("notify", every, drain, |duty| Box::pin(duty.run_once()));
-        }
+        let parts = DrainParts { pool, owner, policy, console: self.console.clone(), stop: self.stop.clone() };
+        let mut channels = Channels::new(parts, every, &mut self.duties);
+        let prepared = channels.prepare(self.config)?;
+        channels.replace(prepared).await?;
+        self.channels = Some(channels);
         Ok(())
     }
 
@@ -243,6 +239,7 @@ impl Assembly<'_> {
         };
         let server = Server::bind(address, settings, gateway, api, self.stop.clone()).await?;
         let url = server.url.clone();
+        self.provider = Some(server.provider());
         self.duties.add(server.run());
         Ok(Some(url))
     }
@@ -283,6 +280,8 @@ impl Assembly<'_> {
             data: config.directories.data.clone(),
             report,
             expiries: Expiries::new(certificates),
+            stop: self.stop.clone(),
+            last_reload: self.last_reload.subscribe(),
             last: None.into(),
         };
         heartbeat.run_once().await?;

@@ -1,25 +1,32 @@
-//! Configuration: a TOML file, overridden by the environment. Beside the options of commands, this is the only place that reads
-//! the environment for settings.
+//! Configuration: a TOML file, overridden by the environment. Beside the options of commands, only this module and
+//! `variables` read the environment for settings.
 //!
 //! Every value has a safe default but the database's address. Passwords never stand in the file: they
 //! come from the environment (`WAYBILL_PASSWORD_WORKER` and so on) or from PostgreSQL's own password file.
 
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use waybill_rules::job::status::Role;
+use waybill_store::hosts::HostRole;
+use waybill_telemetry::log::{LogFilter, error_chain};
 use waybill_web::notify::Notify;
 use waybill_web::settings::{Http, Webhook};
 
+use crate::parsing;
 pub use crate::tables::{
-    Broker, Database, Directories, Dispatcher, Host, Plugins, Reconciler, Recovery, Retention, Sweeper, Watcher, Worker,
+    Broker, Database, Directories, Dispatcher, Host, Log, Plugins, Reconciler, Recovery, Retention, Sweeper, Watcher,
+    Worker,
 };
 
 /// Everything that `waybill serve` needs to know.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, schemars::JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
     pub database: Database,
+    /// The file that `database.url` was read from. New connections read it again.
+    #[serde(skip)]
+    pub database_url_file: Option<PathBuf>,
     pub directories: Directories,
     pub plugins: Plugins,
     pub worker: Worker,
@@ -28,6 +35,7 @@ pub struct Config {
     pub recovery: Recovery,
     pub reconciler: Reconciler,
     pub host: Host,
+    pub log: Log,
     pub http: Http,
     pub webhook: Vec<Webhook>,
     pub notify: Vec<Notify>,
@@ -56,6 +64,30 @@ pub enum ConfigError {
 impl Config {
     /// Reads the file, if one is named, and the environment.
     pub fn load(path: Option<&Path>) -> Result<Self, ConfigError> {
+        let config = Self::assemble(path, Self::parse)?;
+        config.check()?;
+        Ok(config)
+    }
+
+    /// Like [`Self::load`], but it goes on after a fault and returns all of them. A key that cannot be read is left out of the
+    /// configuration. There is none if the file is unreadable or not TOML.
+    pub fn load_with_faults(path: Option<&Path>) -> (Option<Self>, Vec<String>) {
+        let (mut faults, mut is_toml) = (Vec::new(), true);
+        let assembled = Self::assemble(path, |path, text| {
+            let (config, found) = parsing::readable_part::<Self>(text);
+            faults.extend(found.into_iter().map(|what| format!("{} {what}", path.display())));
+            is_toml = config.is_some();
+            Ok(config.unwrap_or_default())
+        });
+        let config = assembled.inspect_err(|error| faults.push(error_chain(error))).ok().filter(|_| is_toml);
+        faults.extend(config.iter().flat_map(Self::faults));
+        (config, faults)
+    }
+
+    fn assemble(
+        path: Option<&Path>,
+        parse: impl FnOnce(&Path, &str) -> Result<Self, ConfigError>,
+    ) -> Result<Self, ConfigError> {
         let mut config = match path {
             None => Self::default(),
             Some(path) => {
@@ -64,12 +96,10 @@ impl Config {
                     .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
                 let text = waybill_rules::text::decode(bytes)
                     .map_err(|fault| ConfigError::Wrong { path: path.to_owned(), what: fault.to_string() })?;
-                Self::parse(path, &text)?
+                parse(path, &text)?
             }
         };
-        if let Some(url) = variable("WAYBILL_DATABASE_URL") {
-            config.database.url = Some(url);
-        }
+        config = crate::variables::apply(config).map_err(ConfigError::Value)?;
         config.broker.nats_url = variable("WAYBILL_NATS_URL").or(config.broker.nats_url);
         if let Some(partners) = variable("WAYBILL_PARTNERS") {
             config.directories.partners = partners.into();
@@ -80,53 +110,54 @@ impl Config {
         if let Some(data) = variable("WAYBILL_DATA") {
             config.directories.data = data.into();
         }
+        if let Some(file) = variable("WAYBILL_DATABASE_URL_FILE") {
+            config.database.url = Some(secret_file("WAYBILL_DATABASE_URL_FILE", &file)?);
+            config.database_url_file = Some(file.into());
+        }
         // Whoever reads an error about it may not know where this program was started.
         if let Ok(whole) = std::path::absolute(&config.directories.partners) {
             config.directories.partners = whole;
         }
-        config.check()?;
         Ok(config)
     }
 
     fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        toml::from_str(text).map_err(|error: toml::de::Error| {
-            let at = error.span().map_or(0, |span| span.start);
-            let line = text.get(..at).unwrap_or_default().matches('\n').count() + 1;
-            // The message lists the known keys; it may have several lines, and a sentence has one.
-            let message = error.message().split_whitespace().collect::<Vec<_>>().join(" ");
-            let hint = match message.as_str() {
-                "invalid type: map, expected a sequence" => "; write this table's name in double brackets".to_owned(),
-                "invalid socket address syntax" => {
-                    "; write an IP address and a port, such as 127.0.0.1:8470".to_owned()
-                }
-                _ => waybill_rules::text::look_alike_hint(text, at),
-            };
-            ConfigError::Wrong { path: path.to_owned(), what: format!("line {line}: {message}{hint}") }
-        })
+        toml::from_str(text)
+            .map_err(|error| ConfigError::Wrong { path: path.to_owned(), what: parsing::explain(text, &error) })
     }
 
     fn check(&self) -> Result<(), ConfigError> {
-        let (worker, reconciler) = (&self.worker, &self.reconciler);
-        let wrong = |what: &str| Err(ConfigError::Value(what.to_owned()));
+        self.faults().into_iter().next().map_or(Ok(()), |fault| Err(ConfigError::Value(fault)))
+    }
+
+    /// The values with which no command can work.
+    fn faults(&self) -> Vec<String> {
+        let (worker, reconciler, mut faults) = (&self.worker, &self.reconciler, Vec::new());
+        let mut wrong = |what: &str| faults.push(what.to_owned());
         if worker.concurrency == 0 {
-            return wrong("[worker] concurrency is 0: nothing would ever be delivered");
+            wrong("[worker] concurrency is 0: nothing would ever be delivered");
         }
         if worker.max_attempts < 1 {
-            return wrong("[worker] max_attempts must be at least 1");
+            wrong("[worker] max_attempts must be at least 1");
         }
-        if worker.renew_seconds == 0 || worker.renew_seconds * 2 > worker.lease_seconds {
-            return wrong(
+        if worker.renew_seconds == 0 || worker.renew_seconds > worker.lease_seconds / 2 {
+            wrong(
                 "[worker] renew_seconds must be at most half of lease_seconds, so that one failed renewal does not lose the job",
             );
         }
         if let Some((name, least, most)) = self.plugins.limits.out_of_range() {
-            return wrong(&format!("[plugins.limits] {name} must be from {least} to {most}"));
+            wrong(&format!("[plugins.limits] {name} must be from {least} to {most}"));
         }
-        self.uploads()?;
+        if let Err(error) = self.uploads() {
+            wrong(&error.to_string());
+        }
+        if let Err(error) = self.log_filter() {
+            wrong(&error.to_string());
+        }
         let mut names = std::collections::BTreeSet::new();
         let mut channels = self.webhook.iter().map(|one| &one.name).chain(self.notify.iter().map(|one| &one.name));
         if !channels.all(|name| (1..=100).contains(&name.len()) && names.insert(name)) {
-            return wrong("each [[webhook]] and each [[notify]] needs a name of its own, of at most 100 bytes");
+            wrong("each [[webhook]] and each [[notify]] needs a name of its own, of at most 100 bytes");
         }
         let seconds = [
             ("[dispatcher] max_claims", self.dispatcher.max_claims.into()),
@@ -140,10 +171,23 @@ impl Config {
             ("[reconciler] first_wait_seconds", reconciler.first_wait_seconds),
             ("[reconciler] lease_seconds", reconciler.lease_seconds),
         ];
-        match seconds.iter().find(|(_, seconds)| *seconds == 0) {
-            Some((name, _)) => wrong(&format!("{name} must be at least 1")),
-            None => Ok(()),
+        for (name, _) in seconds.iter().filter(|(_, seconds)| *seconds == 0) {
+            wrong(&format!("{name} must be at least 1"));
         }
+        faults
+    }
+
+    /// True if the host does the work of this role. The role `api` needs an address to listen at.
+    pub(crate) fn runs(&self, role: HostRole) -> bool {
+        self.host.roles.contains(&role) && (role != HostRole::Api || self.http.listen.is_some())
+    }
+
+    pub fn log_filter(&self) -> Result<LogFilter, ConfigError> {
+        LogFilter::parse(&self.log.filter).map_err(|error| {
+            ConfigError::Value(format!(
+                "[log] filter cannot be used ({error}); write it like \"info,waybill::delivery=debug\""
+            ))
+        })
     }
 
     pub fn partners_directory(&self) -> waybill_api::PartnersDirectory {
@@ -167,6 +211,23 @@ impl Config {
 /// The password of a role's login, where the environment gives one.
 pub fn password(role: Role) -> Option<String> {
     variable(&password_variable(role))
+}
+
+/// The file with the password of a role's login, where the environment names one. It takes the place of [`password`].
+pub fn password_file(role: Role) -> Option<PathBuf> {
+    variable(&format!("{}_FILE", password_variable(role))).map(PathBuf::from)
+}
+
+/// The administrator's URL: the one that was given, or else the one in the file that the environment names.
+pub fn admin_url(given: Option<String>) -> Result<Option<String>, ConfigError> {
+    match (given, variable("WAYBILL_ADMIN_URL_FILE")) {
+        (None, Some(file)) => secret_file("WAYBILL_ADMIN_URL_FILE", &file).map(Some),
+        (given, _) => Ok(given),
+    }
+}
+
+fn secret_file(variable: &str, file: &str) -> Result<String, ConfigError> {
+    waybill_store::read_secret(Path::new(file)).map_err(|error| ConfigError::Value(format!("{variable}: {error}")))
 }
 
 /// The environment variable that holds the password of a role's login.

@@ -1,16 +1,19 @@
 //! Connects to the host's database, which is either configured or private.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail};
 use waybill_embedded::postgres::{self, Postgres, PostgresError, SUPERUSER, Settings};
 use waybill_rules::job::status::Role;
-use waybill_store::{self as store, ConnectOptions, Pool};
+use waybill_store::{self as store, ConnectOptions, LoginFiles, Pool};
 
 use crate::config::{self, Config};
 
 /// The database of a private PostgreSQL that the host's schema lives in.
 const EMBEDDED_DATABASE: &str = "postgres";
+
+/// What becomes of `channel_binding=require`.
+const BINDING: &str = "logins to Waybill's own database are not bound to their channel, so `channel_binding` makes it verify the server's certificate and name instead";
 
 pub struct Embedded {
     server: Postgres,
@@ -34,7 +37,7 @@ pub fn has_embedded(config: &Config) -> bool {
     embedded_directory(&config.directories.data).is_dir()
 }
 
-fn embedded_directory(data: &Path) -> std::path::PathBuf {
+fn embedded_directory(data: &Path) -> PathBuf {
     data.join("postgres")
 }
 
@@ -56,16 +59,15 @@ impl Embedded {
 
 /// One pool of one role, for a command.
 pub async fn connect(config: &Config, embedded: bool, role: Role) -> anyhow::Result<Pool> {
-    let url = if embedded {
-        let directory = embedded_directory(&config.directories.data);
-        let Some(address) = postgres::running(&directory) else {
-            bail!(not_running(&directory));
-        };
-        address.url(SUPERUSER, EMBEDDED_DATABASE)
-    } else {
-        config.database_url()?.to_owned()
+    if !embedded {
+        return open(config, role, 2).await;
+    }
+    let directory = embedded_directory(&config.directories.data);
+    let Some(address) = postgres::running(&directory) else {
+        bail!(not_running(&directory));
     };
-    open(config, &url, role, 2).await
+    let pool = log_in(&address.url(SUPERUSER, EMBEDDED_DATABASE), None, role, 2).await?;
+    check(config, pool).await
 }
 
 /// The usual cause is that the command runs in another directory than the server, so the message says so.
@@ -82,19 +84,26 @@ fn not_running(directory: &Path) -> String {
     )
 }
 
-/// Opens a pool, checks the schema, and compares the database with the data directory's witness to detect a restore.
-pub(crate) async fn open(config: &Config, url: &str, role: Role, connections: u32) -> anyhow::Result<Pool> {
-    let pool = log_in(url, role, connections).await?;
+/// Opens a pool of the configured database.
+pub(crate) async fn open(config: &Config, role: Role, connections: u32) -> anyhow::Result<Pool> {
+    check(config, log_in(config.database_url()?, config.database_url_file.clone(), role, connections).await?).await
+}
+
+/// Checks the schema, and compares the database with the data directory's witness to detect a restore.
+async fn check(config: &Config, pool: Pool) -> anyhow::Result<Pool> {
     let installation = store::installation(&pool).await?;
     // These two roles decide nothing about a job, so they need no witness.
-    if !matches!(role, Role::Reader | Role::Dispatcher) {
+    if !matches!(pool.role(), Role::Reader | Role::Dispatcher) {
         pool.keep_witness(&config.directories.data, installation.id).await?;
     }
     Ok(pool)
 }
 
 /// Logs an error if the database is not durable, or holds all jobs after a restore.
-pub(crate) async fn report_database(pool: &Pool) -> anyhow::Result<()> {
+pub(crate) async fn report_database(config: &Config, pool: &Pool) -> anyhow::Result<()> {
+    if waybill_postgres::parse(config.database_url()?, Some(pool.role().login()))?.requires_channel_binding() {
+        tracing::info!("{BINDING}");
+    }
     if !store::installation(pool).await?.fsync {
         tracing::error!(
             "the database runs with fsync = off: after a power failure it may forget deliveries; turn it on"
@@ -106,19 +115,21 @@ pub(crate) async fn report_database(pool: &Pool) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn log_in(url: &str, role: Role, connections: u32) -> anyhow::Result<Pool> {
+async fn log_in(url: &str, url_file: Option<PathBuf>, role: Role, connections: u32) -> anyhow::Result<Pool> {
     let options = ConnectOptions {
         connections,
         password: config::password(role),
         ..ConnectOptions::new(url, format!("waybill {}", role.login().trim_start_matches("waybill_")))
     };
-    waybill_postgres::parse(url, Some(role.login())).context("the database's address cannot be used")?;
-    store::connect_with_own_sessions(role, &options).await.map_err(|error| {
+    let files = LoginFiles { url: url_file, password: config::password_file(role) };
+    let address = waybill_postgres::parse(url, Some(role.login())).context("the database's address cannot be used")?;
+    let binding = if address.requires_channel_binding() { format!("; {BINDING}") } else { String::new() };
+    store::connect_with_own_sessions(role, &options, files).await.map_err(|error| {
         // Only the cause is kept, because the messages below replace the store's own.
         let cause = std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);
         let source = std::error::Error::source(&error).and_then(|source| source.downcast_ref());
         if source.is_some_and(waybill_postgres::is_tls_failure) {
-            return anyhow!("no TLS connection to {} was made ({cause}); check `sslmode` and `sslrootcert` in the database's address", options.place());
+            return anyhow!("no TLS connection to {} was made ({cause}); check `sslmode` and `sslrootcert` in the database's address{binding}", options.place());
         }
         if cause == store::SHARED_SESSIONS {
             return anyhow!("at {}, {cause}", options.place());

@@ -1,16 +1,19 @@
-//! Writes a host's heartbeat, with the facts that `waybill doctor` can learn only from the host itself.
+//! Writes a host's heartbeat, with the facts that `waybill doctor` can learn only from the host itself. It also stops a
+//! host that a migration no longer admits.
 
 use std::path::PathBuf;
 
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_broker::Nats;
 use waybill_plugin::Registry;
 use waybill_store::hosts::{self, HEARTBEAT, HostReport, HostRole};
-use waybill_store::{Pool, StoreError};
+use waybill_store::{Pool, SchemaError, StoreError};
 
 use crate::expiries::Expiries;
+use crate::reload::LastReload;
 
 pub(crate) struct Heartbeat {
     pub pool: Pool,
@@ -23,6 +26,9 @@ pub(crate) struct Heartbeat {
     /// The fields of the report that never change.
     pub report: HostReport,
     pub expiries: Expiries,
+    /// Shuts the host down.
+    pub stop: CancellationToken,
+    pub last_reload: watch::Receiver<LastReload>,
     pub last: Mutex<Option<Beat>>,
 }
 
@@ -31,6 +37,7 @@ pub(crate) struct Beat {
     refused: Vec<String>,
     serves: Vec<Uuid>,
     broker_unreachable: bool,
+    reload: LastReload,
 }
 
 impl Heartbeat {
@@ -47,13 +54,25 @@ impl Heartbeat {
             .and_then(waybill_upkeep::Registrar::refusals)
             .or_else(|| Some(last.as_ref()?.refused.clone()))
             .unwrap_or_default();
+        let reload = self.last_reload.borrow().clone();
         if last.as_ref().is_some_and(|last| {
             last.at.elapsed() < HEARTBEAT
                 && last.serves == serves
                 && last.refused == refused
+                && last.reload == reload
                 && last.broker_unreachable == broker_unreachable
         }) {
             return Ok(());
+        }
+        match waybill_store::installation(&self.pool).await {
+            Err(error @ SchemaError::Newer { .. }) => {
+                tracing::error!(%error, "this host stops");
+                self.stop.cancel();
+                return Ok(());
+            }
+            Err(SchemaError::Store(error)) => return Err(error),
+            // A missing or older schema means that a restore is under way, which the hold deals with.
+            Ok(_) | Err(SchemaError::Missing | SchemaError::Older { .. }) => {}
         }
         waybill_telemetry::metric::collect();
         if self.roles.contains(&HostRole::Worker) {
@@ -68,10 +87,19 @@ impl Heartbeat {
                 .map(|disk| u32::try_from(disk.f_bavail.saturating_mul(disk.f_frsize) >> 20).unwrap_or(u32::MAX)),
             broker_unreachable,
             expiries: self.expiries.read(&self.registry).await,
+            signs_finished_files: signs_finished_files(&self.registry),
+            reload_refused: reload.is_refused,
+            needs_restart: reload.needs_restart.clone(),
             ..self.report.clone()
         };
         hosts::heartbeat(&self.pool, &self.name, &self.roles, &serves, &report).await?;
-        *last = Some(Beat { at: Instant::now(), refused, serves, broker_unreachable });
+        *last = Some(Beat { at: Instant::now(), refused, serves, broker_unreachable, reload });
         Ok(())
     }
+}
+
+fn signs_finished_files(registry: &Registry) -> Vec<String> {
+    let bundles = registry.bundles();
+    let signing = bundles.iter().flat_map(|bundle| &bundle.destinations).filter(|one| one.signs_finished_files());
+    signing.map(|one| format!("{} of {}", one.name, one.tenant)).collect()
 }

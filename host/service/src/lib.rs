@@ -2,10 +2,16 @@
 
 pub mod app;
 mod assembly;
+mod changes;
+mod channels;
+pub mod check;
 pub mod config;
 mod database;
 mod expiries;
 mod heartbeat;
 mod logins;
+mod parsing;
 pub mod reference;
+mod reload;
 mod tables;
+mod variables;

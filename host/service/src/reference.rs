@@ -3,10 +3,11 @@
 use schemars::generate::SchemaSettings;
 use serde_json::Value;
 
+use crate::changes::Needs;
 use crate::config::Config;
 
 /// The order of the tables in the reference: first what every operator sets, last what few need to tune.
-const TABLE_ORDER: &str = "database directories host http notify webhook uploads retention broker plugins worker recovery reconciler watcher sweeper dispatcher";
+const TABLE_ORDER: &str = "database directories host log http notify webhook uploads retention broker plugins worker recovery reconciler watcher sweeper dispatcher";
 
 /// A Markdown table with a row for each key.
 pub fn table() -> String {
@@ -14,7 +15,10 @@ pub fn table() -> String {
         .with(|settings| settings.inline_subschemas = true)
         .into_generator()
         .into_root_schema_for::<Config>();
-    format!("| key | default | meaning |\n| --- | --- | --- |\n{}", rows("", schema.as_value(), &Value::Null))
+    format!(
+        "| key | default | a change needs | meaning |\n| --- | --- | --- | --- |\n{}",
+        rows("", schema.as_value(), &Value::Null)
+    )
 }
 
 fn rows(path: &str, schema: &Value, defaults: &Value) -> String {
@@ -36,7 +40,8 @@ fn rows(path: &str, schema: &Value, defaults: &Value) -> String {
             value => format!("`{}`", value.to_string().replace(',', ", ")),
         };
         own += &format!(
-            "| `{heading} {key}` | {default} | {} |\n",
+            "| `{heading} {key}` | {default} | {} | {} |\n",
+            Needs::of(path).as_str(),
             field["description"].as_str().unwrap_or_default().replace('\n', " ")
         );
     }

@@ -268,11 +268,61 @@ pub struct Broker {
     pub nats_url: Option<String>,
     /// How many copies of the stream a NATS cluster keeps. It applies only when the stream is created.
     pub replicas: u8,
+    /// The most bytes that the stream may hold. Some NATS accounts demand this limit. It applies only when the stream is created.
+    pub max_bytes: Option<u32>,
+    /// The file with a NATS user's JWT and seed, which usually ends in `.creds`, or with the seed alone.
+    pub credentials_file: Option<PathBuf>,
+    /// The PEM file with the authorities that sign the certificates of NATS, in place of the machine's. It turns TLS on.
+    pub ca_file: Option<PathBuf>,
+    /// The PEM file with the certificate that this host shows to NATS. It turns TLS on.
+    pub certificate_file: Option<PathBuf>,
+    /// The PEM file with the private key of that certificate.
+    pub key_file: Option<PathBuf>,
+}
+
+impl Broker {
+    /// `None` if the database is the broker.
+    pub fn nats(&self) -> Option<waybill_broker::NatsSettings> {
+        let Self { nats_url, replicas, max_bytes, credentials_file, ca_file, certificate_file, key_file } =
+            self.clone();
+        Some(waybill_broker::NatsSettings {
+            urls: nats_url?,
+            credentials_file,
+            ca_file,
+            certificate_file,
+            key_file,
+            replicas,
+            max_bytes,
+        })
+    }
 }
 
 impl Default for Broker {
     fn default() -> Self {
-        Self { nats_url: None, replicas: 1 }
+        Self {
+            nats_url: None,
+            replicas: 1,
+            max_bytes: None,
+            credentials_file: None,
+            ca_file: None,
+            certificate_file: None,
+            key_file: None,
+        }
+    }
+}
+
+/// `[log]`
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct Log {
+    /// What a host logs, in the syntax of `RUST_LOG`, such as `info,waybill::delivery=debug`. `--log` and `WAYBILL_LOG`
+    /// override this key.
+    pub filter: String,
+}
+
+impl Default for Log {
+    fn default() -> Self {
+        Self { filter: "info".to_owned() }
     }
 }
 

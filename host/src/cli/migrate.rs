@@ -3,8 +3,8 @@
 use anyhow::Context as _;
 use serde::Serialize;
 use waybill_service::app;
-use waybill_service::config::Config;
-use waybill_store as store;
+use waybill_service::config::{self, Config};
+use waybill_store::{self as store, PasswordForm};
 
 use super::output::Output;
 use crate::cli::output::Ended;
@@ -19,8 +19,15 @@ pub(super) struct Migrate {
     admin_url: Option<String>,
     /// Give each login the password that this file has for it. Missing ones are generated and added, as
     /// `WAYBILL_PASSWORD_WORKER=…` and so on.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", group = "given")]
     passwords: Option<std::path::PathBuf>,
+    /// Give each login the password that a host would use here: that of `WAYBILL_PASSWORD_WORKER_FILE` or
+    /// `WAYBILL_PASSWORD_WORKER`, and so on. Logins that have neither keep theirs.
+    #[arg(long, group = "given")]
+    passwords_from_env: bool,
+    /// Send the passwords themselves, for a service that refuses SCRAM verifiers. The server's log may then have them.
+    #[arg(long, requires = "given")]
+    plain_passwords: bool,
 }
 
 #[derive(Serialize)]
@@ -33,24 +40,35 @@ struct Did {
 impl Migrate {
     pub async fn run(self, config: &Config, embedded: bool, output: Output) -> anyhow::Result<Ended> {
         let private = if embedded { Some(app::start_embedded(config).await?) } else { None };
-        let url = match (&private, self.admin_url) {
+        let url = match (&private, config::admin_url(self.admin_url)?) {
             (Some(private), _) => private.url(),
             (None, Some(url)) => url,
             (None, None) => {
                 anyhow::bail!("no administrator's login; pass --admin-url, set WAYBILL_ADMIN_URL, or use --embedded")
             }
         };
-        let passwords = self.passwords.as_ref().map(|file| {
-            super::passwords::complete(file)
-                .with_context(|| format!("{} cannot be used for the passwords", file.display()))
-        });
-        let passwords = passwords.transpose()?;
+        let form = if self.plain_passwords { PasswordForm::Plain } else { PasswordForm::Verifier };
+        let passwords = match &self.passwords {
+            Some(file) => {
+                let passwords = super::passwords::complete(file)
+                    .with_context(|| format!("{} cannot be used for the passwords", file.display()))?;
+                Some((passwords, format!("each login has the password that is in {}", file.display())))
+            }
+            None if self.passwords_from_env => {
+                let passwords = super::passwords::from_environment(form)?;
+                let logins: Vec<_> = passwords.iter().map(|(role, _)| role.login()).collect();
+                Some((passwords, format!("the password was set for {}", logins.join(", "))))
+            }
+            None => None,
+        };
         let did = store::migrate(&url).await.context("the database was not migrated")?;
-        if let Some((file, passwords)) = self.passwords.zip(passwords) {
-            store::set_passwords(&url, &passwords)
+        if let Some((passwords, done)) = passwords {
+            let hint =
+                if self.plain_passwords { "" } else { " (if the server refuses verifiers, add --plain-passwords)" };
+            store::set_passwords(&url, &passwords, form)
                 .await
-                .context("the database is migrated, but the logins' passwords were not set")?;
-            output.say(&format!("each login has the password that is in {}", file.display()))?;
+                .with_context(|| format!("the database is migrated, but the logins' passwords were not set{hint}"))?;
+            output.say(&done)?;
         }
         let did = Did {
             roles_created: did.roles_created.iter().map(|role| role.login()).collect(),

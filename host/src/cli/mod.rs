@@ -7,6 +7,7 @@ mod answer;
 mod arguments;
 mod audit;
 mod backend;
+mod config;
 mod console;
 mod database;
 pub mod demo;
@@ -77,7 +78,7 @@ struct Common {
     #[arg(long, global = true, env = "WAYBILL_LOG", value_name = "FILTER")]
     log: Option<String>,
     /// Write the log as JSON.
-    #[arg(long, global = true)]
+    #[arg(long, global = true, env = "WAYBILL_LOG_JSON", value_parser = clap::builder::FalseyValueParser::new())]
     log_json: bool,
     /// Use a private PostgreSQL in the data directory instead of the configured database. `serve` and `migrate` start it. The
     /// other commands find it by themselves if nothing else is configured.
@@ -117,6 +118,8 @@ enum Command {
     ///
     /// On SIGTERM or SIGINT, the host returns jobs that it is still preparing to the queue, and waits up to
     /// `[worker] shutdown_seconds` for deliveries in progress. A second signal ends it immediately.
+    ///
+    /// On SIGHUP, the host reloads its configuration. `waybill config-reference` says which keys need a restart instead.
     #[command(
         after_help = "Examples:\n  waybill serve --config waybill.toml\n  waybill serve --embedded     (a private PostgreSQL in the data directory)\n\n\
 Exit code 0: stopped by a signal; 1: it could not start, or its private PostgreSQL stopped; 130: ended by a second signal."
@@ -126,6 +129,9 @@ Exit code 0: stopped by a signal; 1: it could not start, or its private PostgreS
         #[arg(long, env = "WAYBILL_ROLES", value_delimiter = ',', value_parser = arguments::word::<HostRole>)]
         roles: Vec<HostRole>,
     },
+    /// Check a configuration and its bundles. Needs no database.
+    #[command(subcommand)]
+    Config(config::ConfigCommand),
     Login(login::Login),
     /// Forget a profile and its token.
     #[command(after_help = "Example:\n  waybill logout --profile staging")]
@@ -171,8 +177,10 @@ pub fn main() -> ExitCode {
     let Cli { common, command } = Cli::parse();
     // The demo and a rehearsal draw on the terminal; log lines in between would break that, even one about a slow statement. What
     // a plugin says as it fails is in the report.
-    let draws =
-        matches!(command, Command::Demo(_) | Command::Plugin(_) | Command::Partner(partner::PartnerCommand::Add(_)));
+    let draws = matches!(
+        command,
+        Command::Demo(_) | Command::Plugin(_) | Command::Config(_) | Command::Partner(partner::PartnerCommand::Add(_))
+    );
     let filter = common.log.as_deref().unwrap_or(if draws { "error,sqlx=error,guest=off" } else { "info" });
     logging::start(if common.log_json { LogFormat::Json } else { LogFormat::Text }, filter);
     let output = Output::new(common.json);
@@ -191,12 +199,18 @@ pub fn main() -> ExitCode {
 }
 
 async fn run(common: &Common, output: Output, command: Command) -> anyhow::Result<Ended> {
-    let needs_config = !matches!(command, Command::Plugin(_) | Command::Demo(_) | Command::Manual(_));
+    let needs_config =
+        !matches!(command, Command::Plugin(_) | Command::Demo(_) | Command::Manual(_) | Command::Config(_));
     let config = if needs_config { Config::load(common.config.as_deref())? } else { Config::default() };
     let (backend, profile) =
         (Backend::new(config, common.embedded, common.profile.clone(), !common.json), common.profile.as_deref());
     let ended = match command {
-        Command::Serve { roles } => Box::pin(serve::run(backend.config.clone(), roles, common.embedded, output)).await,
+        Command::Serve { roles } => {
+            let (file, log) = (common.config.clone(), common.log.clone());
+            let options = serve::Options { file, roles, embedded: common.embedded, log };
+            Box::pin(serve::run(backend.config.clone(), options, output)).await
+        }
+        Command::Config(command) => Box::pin(command.run(common.config.as_deref(), output)).await,
         Command::Migrate(command) => Box::pin(command.run(&backend.config, common.embedded, output)).await,
         Command::Destination(command) => Box::pin(command.run(&backend, output)).await,
         Command::Partner(command) => Box::pin(command.run(&backend, output)).await,

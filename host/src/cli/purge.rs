@@ -47,10 +47,11 @@ impl Purge {
             age("idempotency_keys", &policy.idempotency_keys)?,
         );
         let has_policy = history.or(events).or(keys).is_some();
-        let url = if backend.embedded || (self.admin_url.is_none() && backend.uses_private_database()?) {
+        let given = waybill_service::config::admin_url(self.admin_url.clone())?;
+        let url = if backend.embedded || (given.is_none() && backend.uses_private_database()?) {
             Some(waybill_service::app::embedded_url(&backend.config)?)
         } else {
-            self.admin_url.clone()
+            given
         };
         if !has_policy && url.is_none() {
             return nothing_to_do(output, "`keep_rows` needs an administrator's login");

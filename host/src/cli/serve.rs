@@ -1,44 +1,53 @@
 //! `waybill serve`: this host, until a signal.
 
+use std::io::IsTerminal as _;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use waybill_service::app::{self, Host};
-use waybill_service::config::Config;
+use waybill_service::config::{Config, Log};
+use waybill_store::hosts::HostRole;
+use waybill_telemetry::log::LogFilter;
 
 use super::output::Output;
 use super::plugin::compiled_directory;
 use crate::cli::output::Ended;
 
-/// Runs this host until SIGTERM or SIGINT.
-pub(super) async fn run(
-    mut config: Config,
-    roles: Vec<waybill_store::hosts::HostRole>,
-    embedded: bool,
-    output: Output,
-) -> anyhow::Result<Ended> {
-    if !roles.is_empty() {
-        config.host.roles = roles;
-    }
-    let shutdown = CancellationToken::new();
+/// The options of the command that bear on the configuration. They also hold for each reload.
+pub(super) struct Options {
+    pub file: Option<PathBuf>,
+    pub roles: Vec<HostRole>,
+    pub embedded: bool,
+    /// The filter of `--log` or `WAYBILL_LOG`.
+    pub log: Option<String>,
+}
+
+/// Runs this host until SIGTERM or SIGINT. SIGHUP reloads its configuration.
+pub(super) async fn run(config: Config, options: Options, output: Output) -> anyhow::Result<Ended> {
+    let (shutdown, reloads, embedded) = (CancellationToken::new(), Arc::new(Notify::new()), options.embedded);
     // The handlers are installed first, because a signal may come before the start is done.
-    let signals = tokio::spawn(signals(Signals::install()?, shutdown.clone()));
+    let signals = tokio::spawn(signals(Signals::install()?, shutdown.clone(), Arc::clone(&reloads)));
     let private = if embedded { Some(app::start_embedded(&config).await?) } else { None };
-    if let Some(private) = &private {
-        config.database.url = Some(private.url());
-        config.http.listen.get_or_insert(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
-        config.http.corrections = true;
+    if embedded {
         let partners = &config.directories.partners;
         std::fs::create_dir_all(partners).with_context(|| format!("{} cannot be created", partners.display()))?;
-        // `--embedded` usually runs where the plugins were tested, so it reuses what `plugin test` compiled.
-        config.directories.compiled = config.directories.compiled.or_else(compiled_directory);
     }
+    let private_url = private.as_ref().map(app::Embedded::url);
+    let config = options.apply(config, private_url.as_deref());
+    config.log_filter()?.apply();
+    let read = Box::new(move || {
+        let (config, faults) = Config::load_with_faults(options.file.as_deref());
+        (config.map(|config| options.apply(config, private_url.as_deref())), faults)
+    });
     let host = tokio::select! {
         biased;
         () = shutdown.cancelled() => None,
-        host = Host::start(&config, shutdown.clone()) => Some(host?),
+        host = Host::start(&config, shutdown.clone()) => Some(host?.reloading(reloads, read)),
     };
     let Some(host) = host else {
         if let Some(private) = private {
@@ -78,30 +87,71 @@ pub(super) async fn run(
     Ok(Ended::Done)
 }
 
-/// The signals that ask a process to end.
+impl Options {
+    /// `private_url` is the address of the private database, with `--embedded`.
+    fn apply(&self, mut config: Config, private_url: Option<&str>) -> Config {
+        if !self.roles.is_empty() {
+            config.host.roles.clone_from(&self.roles);
+        }
+        // An option that is no filter was reported when the log started.
+        if let Some(filter) = self.log.as_ref().filter(|filter| LogFilter::parse(filter).is_ok()) {
+            if config.log != Log::default() && config.log.filter != *filter {
+                tracing::warn!("[log] filter has no effect, because --log or WAYBILL_LOG overrides it");
+            }
+            config.log.filter.clone_from(filter);
+        }
+        if let Some(url) = private_url {
+            config.database.url = Some(url.to_owned());
+            config.database_url_file = None;
+            config.http.listen.get_or_insert(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+            config.http.corrections = true;
+            // `--embedded` usually runs where the plugins were tested, so it reuses what `plugin test` compiled.
+            config.directories.compiled = config.directories.compiled.or_else(compiled_directory);
+        }
+        config
+    }
+}
+
 struct Signals {
     terminate: Signal,
     interrupt: Signal,
+    hangup: Signal,
+    logs_to_terminal: bool,
 }
 
 impl Signals {
     fn install() -> std::io::Result<Self> {
-        Ok(Self { terminate: signal(SignalKind::terminate())?, interrupt: signal(SignalKind::interrupt())? })
+        Ok(Self {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+            hangup: signal(SignalKind::hangup())?,
+            logs_to_terminal: std::io::stderr().is_terminal(),
+        })
     }
 }
 
-/// The first signal asks for a graceful stop, the second ends the process.
-async fn signals(signals: Signals, shutdown: CancellationToken) {
-    let Signals { mut terminate, mut interrupt } = signals;
-    for first in [true, false] {
+/// SIGHUP asks for a reload. Of the other signals, the first asks for a graceful stop, and the second ends the process.
+async fn signals(signals: Signals, shutdown: CancellationToken, reloads: Arc<Notify>) {
+    let Signals { mut terminate, mut interrupt, mut hangup, logs_to_terminal } = signals;
+    loop {
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
+            _ = hangup.recv() => {
+                // A terminal sends SIGHUP when it is closed, and is no terminal afterwards. Its host must not run on unseen.
+                if logs_to_terminal && !std::io::stderr().is_terminal() {
+                    shutdown.cancel();
+                } else {
+                    reloads.notify_one();
+                }
+                continue;
+            }
         }
-        if first {
-            tracing::info!("stopping; a second signal ends the process immediately");
-            shutdown.cancel();
+        if shutdown.is_cancelled() {
+            break;
         }
+        tracing::info!("stopping; a second signal ends the process immediately");
+        shutdown.cancel();
     }
     // 128 + SIGINT, as a shell reports it.
     std::process::exit(130);

@@ -16,6 +16,7 @@ pub(super) enum TokenCommand {
     /// Create a token, and print it this once.
     #[command(
         after_help = "Examples:\n  waybill token create shop --role creator --tenant acme --as ada@example.com\n  \
+        waybill token create payroll --role creator --destination bank --as ada@example.com\n  \
         waybill token create ada@example.com --role admin --all-tenants --expires-in 30d --as ada@example.com"
     )]
     Create {
@@ -31,6 +32,9 @@ pub(super) enum TokenCommand {
         /// For all tenants, and for the installation itself.
         #[arg(long, conflicts_with = "tenant")]
         all_tenants: bool,
+        /// Limit it to this destination, by its name or id. Repeat for several of one tenant.
+        #[arg(long, conflicts_with = "all_tenants")]
+        destination: Vec<String>,
         /// How long it counts.
         #[arg(long, default_value = "90d", value_name = "TIME", value_parser = duration)]
         expires_in: Duration,
@@ -56,13 +60,14 @@ pub(super) enum TokenCommand {
 impl TokenCommand {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         match self {
-            Self::Create { name, role, tenant, all_tenants, expires_in, by } => {
+            Self::Create { name, role, tenant, all_tenants, destination, expires_in, by } => {
                 let expires_in_seconds = Some(u32::try_from(expires_in.as_secs())?.try_into()?);
                 let request = access::CreateToken {
                     name: Words(name),
                     roles: role,
                     tenants: tenant,
                     all_tenants,
+                    destinations: (!destination.is_empty()).then_some(destination),
                     expires_in_seconds,
                 };
                 let issued = backend.ask(&Tenant::NONE, Some(&by), request).await?;
@@ -104,5 +109,8 @@ pub(super) fn in_words(grants: &Grants) -> String {
             grant.tenant.map_or_else(|| "all tenants".to_owned(), |id| format!("{:.8}", id.to_string()))
         )
     };
-    grants.0.iter().map(one).collect::<Vec<_>>().join(", ")
+    let roles = grants.0.iter().map(one).collect::<Vec<_>>().join(", ");
+    let Some(destinations) = grants.destinations() else { return roles };
+    let ids: Vec<_> = destinations.iter().map(|id| format!("{:.8}", id.to_string())).collect();
+    format!("{roles}; only at {}", ids.join(", "))
 }

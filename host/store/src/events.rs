@@ -1,5 +1,7 @@
 //! The stream of events, and who gets them by webhook. Triggers write the events with the changes that they tell of.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
@@ -93,21 +95,44 @@ pub struct AnswerData {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StreamHead {
-    /// Changes with a restore or failover, after which positions are given again.
+    /// Changes with a restore or failover, after which positions may be given again.
     pub history: String,
     pub last: i64,
     pub purged_through: i64,
+    /// The histories before each failover, with the last of their positions that this database has.
+    pub earlier: BTreeMap<String, i64>,
+}
+
+impl StreamHead {
+    /// The cursor of a position.
+    pub fn cursor(&self, position: i64) -> String {
+        format!("{}-{position}", self.history)
+    }
+
+    /// The position of a cursor, if the stream can go on from there without a gap.
+    pub fn position(&self, cursor: &str) -> Option<i64> {
+        let (history, position) = cursor.split_once('-')?;
+        let last = if history == self.history { self.last } else { *self.earlier.get(history)? };
+        position.parse().ok().filter(|position| (self.purged_through..=last).contains(position))
+    }
 }
 
 /// Gives the events that have committed their positions, and says where the stream ends now.
 pub async fn advance(pool: &Pool) -> Result<StreamHead, StoreError> {
-    let query = sqlx::query_as!(
-        StreamHead,
+    let query = sqlx::query!(
         r#"-- store::advance_events
-        SELECT left(md5(here.system || '/' || here.timeline), 8) AS "history!", number_events(5000) AS "last!", purged_through
+        SELECT left(md5(here.system || '/' || here.timeline), 8) AS "history!", advance_events(5000) AS "last!", purged_through,
+               (SELECT jsonb_object_agg(left(md5(past.system || '/' || past.timeline), 8), past.last_position)
+                FROM event_timelines AS past
+                WHERE past.system = here.system AND past.timeline < here.timeline) AS "earlier: Json<BTreeMap<String, i64>>"
         FROM event_stream, database_history() AS here"#
     );
-    run!(pool, "advance_events", query.fetch_one)
+    run!(pool, "advance_events", query.fetch_one).map(|row| StreamHead {
+        history: row.history,
+        last: row.last,
+        purged_through: row.purged_through,
+        earlier: row.earlier.map(|Json(earlier)| earlier).unwrap_or_default(),
+    })
 }
 
 /// A tenant's events after one position, up to and with another.
@@ -146,17 +171,46 @@ pub async fn announce_contradiction(pool: &Pool, job: Uuid, why: &str) -> Result
     run!(pool, "announce_contradiction", query.fetch_one).map(drop)
 }
 
-/// From now on, events of these types are kept for this channel of the outbox, such as `webhook:erp`.
-pub async fn subscribe(pool: &Pool, channel: &str, types: &[String], tenant: Option<Uuid>) -> Result<(), StoreError> {
-    let (kind, name) = channel.split_once(':').unwrap_or_default();
+/// Which events are kept for a channel of the outbox.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Subscription {
+    /// `webhook` or `notify`.
+    pub kind: &'static str,
+    pub name: String,
+    pub types: Vec<String>,
+    pub tenant: Option<Uuid>,
+}
+
+impl Subscription {
+    /// The channel of the outbox, such as `webhook:erp`.
+    pub fn channel(&self) -> String {
+        format!("{}:{}", self.kind, self.name)
+    }
+}
+
+/// Those of these channels for which events are still kept, or which have entries to send. Dead letters do not count.
+pub async fn channels_in_use(pool: &Pool, channels: &[String]) -> Result<Vec<String>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::channels_in_use
+        SELECT asked.channel AS "channel!" FROM unnest($1::text[]) AS asked (channel)
+        WHERE EXISTS (SELECT FROM webhooks WHERE kind || ':' || name = asked.channel AND types <> '{}')
+           OR EXISTS (SELECT FROM outbox_claims AS entry
+                      WHERE entry.channel = asked.channel AND finished_at IS NULL AND dead_lettered_at IS NULL)"#,
+        channels
+    );
+    run!(pool, "channels_in_use", query.fetch_all)
+}
+
+/// From now on, events are kept as these subscriptions say. All of them are written, or none. Their names must differ.
+pub async fn subscribe(pool: &Pool, subscriptions: &[Subscription]) -> Result<(), StoreError> {
+    // The order keeps two hosts from locking each other's rows.
     let query = sqlx::query!(
         "-- store::subscribe_webhook
-        INSERT INTO webhooks (name, types, tenant_id, kind) VALUES ($1, $2, $3, $4)
-        ON CONFLICT (name) DO UPDATE SET types = $2, tenant_id = $3, kind = $4",
-        name,
-        types,
-        tenant,
-        kind
+        INSERT INTO webhooks (name, types, tenant_id, kind)
+        SELECT name, types, tenant, kind FROM jsonb_to_recordset($1) AS given (name text, types text[], tenant uuid, kind text)
+        ORDER BY name
+        ON CONFLICT (name) DO UPDATE SET types = excluded.types, tenant_id = excluded.tenant_id, kind = excluded.kind",
+        serde_json::json!(subscriptions)
     );
     run!(pool, "subscribe_webhook", query.execute).map(drop)
 }

@@ -82,8 +82,12 @@ pub struct Concern {
     pub answer: Option<Uuid>,
 }
 
-/// At most 50 of each kind.
-pub async fn concerns(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Concern>, StoreError> {
+/// At most 50 of each kind, of some tenants and destinations or of all.
+pub async fn concerns(
+    pool: &Pool,
+    tenants: Option<&[Uuid]>,
+    destinations: Option<&[Uuid]>,
+) -> Result<Vec<Concern>, StoreError> {
     let query = sqlx::query_as!(
         Concern,
         r#"-- store::concerns
@@ -91,62 +95,79 @@ pub async fn concerns(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Conce
                   CASE WHEN kind = 'needs_attention' THEN attention_why END AS why, NULL::uuid AS answer
            FROM (SELECT *, row_number() OVER (PARTITION BY kind ORDER BY job_id DESC) AS place
                  FROM (TABLE concerns UNION ALL TABLE awaited_statements) AS concern JOIN destinations ON id = destination_id
-                 WHERE coalesce(tenant_id = ANY ($1), true)
+                 WHERE coalesce(tenant_id = ANY ($1), true) AND coalesce(id = ANY ($2), true)
                    -- What a standing order is about to replace needs no person.
                    AND (kind <> 'order_blocked'
                         OR NOT EXISTS (SELECT FROM export_jobs AS job, standing_order_outlook(job) AS outlook
                                        WHERE job.id = job_id AND outlook.verdict = 'due'))) AS ranked
            WHERE place <= 50"#,
-        tenants
+        tenants,
+        destinations
     );
     let mut concerns = run!(pool, "concerns", query.fetch_all)?;
-    concerns.extend(unclear_answers(pool, tenants).await?);
-    concerns.extend(long_name_waits(pool, tenants).await?);
-    concerns.extend(answer_troubles(pool, tenants).await?);
+    concerns.extend(unclear_answers(pool, tenants, destinations).await?);
+    concerns.extend(long_name_waits(pool, tenants, destinations).await?);
+    concerns.extend(answer_troubles(pool, tenants, destinations).await?);
     Ok(concerns)
 }
 
 /// Answers that cannot be fetched, read or tied, and those that are overdue.
-async fn answer_troubles(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Concern>, StoreError> {
+async fn answer_troubles(
+    pool: &Pool,
+    tenants: Option<&[Uuid]>,
+    destinations: Option<&[Uuid]>,
+) -> Result<Vec<Concern>, StoreError> {
     let query = sqlx::query_as!(
         Concern,
         r#"-- store::answer_troubles
            SELECT kind AS "kind!", tenant_id AS "tenant!", id AS "destination!", name AS "destination_name!", job_id AS job,
                   subject AS "subject!", (SELECT problem FROM answers WHERE answers.id = answer_id) AS why, answer_id AS answer
            FROM (SELECT *, row_number() OVER (PARTITION BY kind ORDER BY job_id DESC, answer_id DESC) AS place
-                 FROM answer_troubles JOIN destinations ON id = destination_id WHERE coalesce(tenant_id = ANY ($1), true)) AS ranked
+                 FROM answer_troubles JOIN destinations ON id = destination_id
+                 WHERE coalesce(tenant_id = ANY ($1), true) AND coalesce(id = ANY ($2), true)) AS ranked
            WHERE place <= 50"#,
-        tenants
+        tenants,
+        destinations
     );
     run!(pool, "answer_troubles", query.fetch_all)
 }
 
 /// Jobs that have waited long for the partner to take our previous file.
-async fn long_name_waits(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Concern>, StoreError> {
+async fn long_name_waits(
+    pool: &Pool,
+    tenants: Option<&[Uuid]>,
+    destinations: Option<&[Uuid]>,
+) -> Result<Vec<Concern>, StoreError> {
     let query = sqlx::query_as!(
         Concern,
         r#"-- store::long_name_waits
            SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!", why,
                   NULL::uuid AS answer
            FROM long_name_waits JOIN destinations ON id = destination_id
-           WHERE coalesce(tenant_id = ANY ($1), true)
+           WHERE coalesce(tenant_id = ANY ($1), true) AND coalesce(id = ANY ($2), true)
            ORDER BY job_id DESC LIMIT 50"#,
-        tenants
+        tenants,
+        destinations
     );
     run!(pool, "long_name_waits", query.fetch_all)
 }
 
 /// Files of partners that count for no delivery. The subject of each is a sentence about the file.
-async fn unclear_answers(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Concern>, StoreError> {
+async fn unclear_answers(
+    pool: &Pool,
+    tenants: Option<&[Uuid]>,
+    destinations: Option<&[Uuid]>,
+) -> Result<Vec<Concern>, StoreError> {
     let query = sqlx::query_as!(
         Concern,
         r#"-- store::unclear_answers
            SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!",
                   NULL::text AS why, NULL::uuid AS answer
            FROM unclear_answers JOIN destinations ON id = destination_id
-           WHERE coalesce(tenant_id = ANY ($1), true)
+           WHERE coalesce(tenant_id = ANY ($1), true) AND coalesce(id = ANY ($2), true)
            ORDER BY job_id DESC LIMIT 50"#,
-        tenants
+        tenants,
+        destinations
     );
     run!(pool, "unclear_answers", query.fetch_all)
 }

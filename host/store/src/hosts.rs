@@ -74,10 +74,16 @@ pub struct HostReport {
     pub claim_leases_off: bool,
     /// The certificates and keys that it uses.
     pub expiries: Vec<Expiry>,
+    /// The destinations that sign their files and take finished ones, each as `NAME of TENANT`.
+    pub signs_finished_files: Vec<String>,
     /// A sentence for each.
     pub refused_bundles: Vec<String>,
     /// Where browsers reach its console; null if it has none.
     pub console_url: Option<String>,
+    /// Its last reload was refused, so it runs with earlier settings.
+    pub reload_refused: bool,
+    /// The keys of its configuration that had changed at its last reload, and take effect only with a restart.
+    pub needs_restart: Vec<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]

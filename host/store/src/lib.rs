@@ -60,8 +60,9 @@ pub use database::clock::clock;
 pub use database::error::StoreError;
 pub use database::found::{JobSnapshot, found};
 pub use database::installation::{Installation, SchemaError, installation, needed_schema};
+pub use database::login::{LoginFiles, read_secret};
 pub use database::migrate::{AppliedMigration, MigrateError, Migrated, migrate};
-pub use database::passwords::set_passwords;
+pub use database::passwords::{PasswordForm, set_passwords};
 pub use database::pooler::SHARED_SESSIONS;
 pub use database::pools::{ConnectOptions, Pool, connect, connect_with_own_sessions};
 pub use database::timestamp::Timestamp;
@@ -142,7 +143,7 @@ pub use replacements::standing_orders::{
 pub use replacements::unsent_deliveries::{UnsentDelivery, unsent_deliveries};
 pub use restores::accept_loss::{LossAcceptance, LossAcceptanceOutcome, LossOf, accept_loss};
 pub use restores::close_held::close_held;
-pub use restores::database_state::{DatabaseState, HeldBack, database_state};
+pub use restores::database_state::{DatabaseState, HeldBack, database_state, waits_for_standby};
 pub use restores::declare_restore::declare_restore;
 pub use restores::hold::{
     CounterInHold, HeldJob, Hold, OrderInHold, RowsInHold, hold_after, installation_is_held, read_hold,

@@ -3,6 +3,7 @@
 pub mod log;
 pub mod metric;
 pub mod trace;
+mod variables;
 
 /// This machine's time, for a webhook's signature and to compare it with the database's.
 #[expect(clippy::disallowed_methods, reason = "it is only shown")]

@@ -1,10 +1,12 @@
 //! Writes the log, as text for people or as JSON for collectors.
 
 use std::io::{self, IsTerminal as _};
+use std::sync::OnceLock;
 
 use serde_json::Value;
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::prelude::*;
+use tracing_subscriber::{EnvFilter, reload};
 use waybill_rules::shown;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,14 +15,39 @@ pub enum LogFormat {
     Json,
 }
 
+/// What every filter begins with. Host keys, handshakes and statements of the libraries are noise at `info`, and whoever asks
+/// for a reload needs its result at any level.
+const USUAL: &str = "async_nats=warn,opentelemetry=warn,russh=warn,russh_sftp=off,sqlx=warn,wasmtime=warn,cranelift=warn,\
+    waybill_service::reload=info";
+
+type ReplaceFilter = Box<dyn Fn(EnvFilter) -> Result<(), reload::Error> + Send + Sync>;
+
+static REPLACE_FILTER: OnceLock<ReplaceFilter> = OnceLock::new();
+
+/// A valid filter for the log.
+pub struct LogFilter(EnvFilter);
+
+impl LogFilter {
+    /// `filter` has the syntax of `RUST_LOG`.
+    pub fn parse(filter: &str) -> Result<Self, ParseError> {
+        EnvFilter::try_new(format!("{USUAL},{}", with_crate_names(filter))).map(Self)
+    }
+
+    /// Replaces the filter of the log that [`start`] has started.
+    pub fn apply(self) {
+        if let Some(Err(error)) = REPLACE_FILTER.get().map(|replace| replace(self.0)) {
+            tracing::error!(%error, "the log keeps its earlier filter");
+        }
+    }
+}
+
 /// Starts logging to standard error. `filter` has the syntax of `RUST_LOG`; an invalid one falls back to `info`.
 pub fn start(format: LogFormat, filter: &str) {
-    // Host keys, handshakes and statements of the libraries are noise at `info`.
-    let quiet = "async_nats=warn,opentelemetry=warn,russh=warn,russh_sftp=off,sqlx=warn,wasmtime=warn,cranelift=warn";
-    let (filter, wrong) = match EnvFilter::try_new(format!("{quiet},{}", with_crate_names(filter))) {
-        Ok(filter) => (filter, None),
-        Err(error) => (EnvFilter::new(format!("{quiet},info")), Some(error)),
+    let (filter, wrong) = match LogFilter::parse(filter) {
+        Ok(LogFilter(filter)) => (filter, None),
+        Err(error) => (EnvFilter::new(format!("{USUAL},info")), Some(error)),
     };
+    let (filter, handle) = reload::Layer::new(filter);
     let colours = std::io::stderr().is_terminal();
     let lines = tracing_subscriber::fmt::layer().with_ansi(colours).with_writer(move || LogWriter(format));
     let lines = match format {
@@ -32,6 +59,9 @@ pub fn start(format: LogFormat, filter: &str) {
         Err(error) => (None, Some(error)),
     };
     let started = tracing_subscriber::registry().with(spans).with(lines.with_filter(filter)).try_init();
+    if started.is_ok() {
+        REPLACE_FILTER.get_or_init(|| Box::new(move |filter: EnvFilter| handle.reload(filter)));
+    }
     if let Some(error) = failed {
         tracing::error!(%error, "no traces are exported; check the variables OTEL_EXPORTER_OTLP_*");
     }

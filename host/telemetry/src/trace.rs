@@ -14,26 +14,33 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::{Layer, Registry};
 
+use crate::variables::Variables;
+
 const HEADER: &str = "traceparent";
 
 static PROVIDER: OnceLock<SdkTracerProvider> = OnceLock::new();
 
-/// The layer that exports spans; none unless a collector is named.
+/// The layer that exports spans; none unless the variables ask for it.
 pub fn layer() -> Result<Option<Box<dyn Layer<Registry> + Send + Sync>>, ExporterBuildError> {
-    if !is_set("OTEL_EXPORTER_OTLP_ENDPOINT") && !is_set("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") {
+    let variables = Variables::read();
+    if !variables.exports() {
         return Ok(None);
     }
     let exporter = SpanExporter::builder().with_http().build()?;
-    let resource = if is_set("OTEL_SERVICE_NAME") {
-        Resource::builder()
-    } else {
-        Resource::builder().with_service_name("waybill")
-    };
+    let resource =
+        if variables.names_service() { Resource::builder() } else { Resource::builder().with_service_name("waybill") };
     let provider = PROVIDER.get_or_init(|| {
         SdkTracerProvider::builder().with_resource(resource.build()).with_batch_exporter(exporter).build()
     });
     let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("waybill")).with_location(false);
     Ok(Some(layer.with_filter(Targets::new().with_target("waybill", Level::INFO)).boxed()))
+}
+
+/// Logs each of OpenTelemetry's variables that is set and has no effect. A host calls this once, as it starts.
+pub fn name_ignored_variables() {
+    for (variable, instead) in Variables::read().ignored() {
+        tracing::warn!("{variable} is ignored: {instead}");
+    }
 }
 
 /// Sends what is left, before the process ends.
@@ -60,12 +67,4 @@ pub fn continued(span: Span, parent: Option<&str>) -> Span {
         }
     }
     span
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "these variables are OpenTelemetry's, and are needed before the configuration"
-)]
-fn is_set(variable: &str) -> bool {
-    std::env::var_os(variable).is_some_and(|value| !value.is_empty())
 }

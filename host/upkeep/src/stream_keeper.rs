@@ -7,7 +7,6 @@ use waybill_store::{self as store, Pool, StoreError};
 
 pub struct StreamKeeper {
     nats: Nats,
-    replicas: usize,
     pool: Pool,
     /// This stays set if the database fails, so that the next run tries again. If the host dies, the sweeper wakes the
     /// jobs.
@@ -24,12 +23,12 @@ pub enum StreamError {
 
 impl StreamKeeper {
     /// `pool` must use recovery's login.
-    pub fn new(nats: Nats, replicas: usize, pool: Pool) -> Self {
-        Self { nats, replicas, pool, jobs_need_waking: AtomicBool::new(false) }
+    pub fn new(nats: Nats, pool: Pool) -> Self {
+        Self { nats, pool, jobs_need_waking: AtomicBool::new(false) }
     }
 
     pub async fn run_once(&self) -> Result<(), StreamError> {
-        self.jobs_need_waking.fetch_or(self.nats.ensure_stream(self.replicas).await?, Ordering::Relaxed);
+        self.jobs_need_waking.fetch_or(self.nats.ensure_stream().await?, Ordering::Relaxed);
         if self.jobs_need_waking.load(Ordering::Relaxed) {
             let jobs = store::wake_all(&self.pool).await?;
             self.jobs_need_waking.store(false, Ordering::Relaxed);

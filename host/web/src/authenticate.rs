@@ -3,6 +3,8 @@
 //! Another site cannot write with that cookie: every write needs the header `Idempotency-Key`, which a browser sends
 //! across origins only with a permission that this server never gives.
 
+use std::sync::atomic::Ordering;
+
 use axum::http::{HeaderMap, header};
 use waybill_api::{Caller, secret};
 use waybill_store::audit::{self, NewEntry};
@@ -31,6 +33,8 @@ pub(crate) async fn caller(
                 )
             };
             site.by_token.check_key(&id).map_err(too_many)?;
+            let place = site.requests.take(&name, &visit.connection)?;
+            visit.place.get_or_init(|| place);
             return Ok(Caller {
                 name,
                 is_identified: proves_name,
@@ -58,7 +62,9 @@ pub(crate) async fn bearer(site: &Site, headers: &HeaderMap) -> Result<Option<Be
         None => cookie(headers, SESSION_COOKIE),
     };
     let Some(token) = shown else { return Ok(None) };
-    Ok(tokens::bearer(&site.gateway.pool, &secret::digest(token)).await?)
+    let bearer = tokens::bearer(&site.gateway.pool, &secret::digest(token)).await?;
+    site.token_lookups.fetch_add(1, Ordering::Relaxed);
+    Ok(bearer)
 }
 
 /// Limits the rate of requests without a valid token, and so what they can add to the audit.

@@ -34,17 +34,18 @@ pub(crate) async fn handle(
         }
     };
     if route.gives_file {
-        let (place, stopped) = (site.place_for_download()?, site.stop.clone().cancelled_owned());
+        let place = site.downloads.take(&call.caller.name, &visit.connection)?;
+        let stopped = site.stop.clone().cancelled_owned();
         // In a task of its own, the audit gets the outcome even if the client disconnects.
         let opened = site.tasks.clone().spawn(async move { site.gateway.download(call).await }.in_current_span()).await;
         let opened = opened.map_err(|_| Problem::new(503, "Unavailable", "the request was interrupted"))??;
         return Ok(download::response(opened, stopped, place));
     }
-    let place = file.as_ref().map(|_| site.place_for_upload()).transpose()?;
+    let place = file.as_ref().map(|_| site.uploads.take(&call.caller.name, &visit.connection)).transpose()?;
     if route.name == FollowEvents::ROUTE.name
         && text(&parts.headers, "accept").is_some_and(|types| types.contains("text/event-stream"))
     {
-        return event_stream::open(site, parts.headers, call).await;
+        return event_stream::open(site, &visit, parts.headers, call).await;
     }
     // The call runs in a task of its own, so that a client that disconnects cannot interrupt a write.
     let performed = site
@@ -52,7 +53,7 @@ pub(crate) async fn handle(
         .clone()
         .spawn(
             async move {
-                let _place = place;
+                let _places = (place, visit.place);
                 site.gateway.perform_with(call, file).await
             }
             .in_current_span(),

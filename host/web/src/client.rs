@@ -15,7 +15,7 @@ use waybill_uploads::Content;
 use crate::download;
 use crate::input::IF_MATCH;
 use crate::problem::ProblemDocument;
-use crate::settings::{SettingError, protected_url};
+use crate::settings::{SettingError, is_loopback, protected_url};
 
 const TRIES: usize = 3;
 const ANSWER_WITHIN_SECONDS: u64 = 150;
@@ -33,11 +33,8 @@ impl Client {
                 "the token has blanks or other characters that no token has; copy it again".to_owned(),
             ));
         }
-        Ok(Self {
-            http: http_client(ANSWER_WITHIN_SECONDS)?,
-            base: protected_url("the server's address", server)?,
-            token: token.trim().to_owned(),
-        })
+        let base = protected_url("the server's address", server)?;
+        Ok(Self { http: http_client(&base, ANSWER_WITHIN_SECONDS)?, base, token: token.trim().to_owned() })
     }
 
     /// The server's address without a path.
@@ -186,12 +183,14 @@ pub fn choose_tls_provider() {
     tokio_rustls::rustls::crypto::ring::default_provider().install_default().unwrap_or_default();
 }
 
-/// An HTTP client that trusts the machine's certificate authorities, and follows no redirect.
-pub(crate) fn http_client(timeout_seconds: u64) -> Result<reqwest::Client, SettingError> {
+/// An HTTP client that trusts the machine's certificate authorities, and follows no redirect. It obeys `HTTPS_PROXY`,
+/// `HTTP_PROXY` and `NO_PROXY`, unless `server` is on loopback: secrets may go there in the clear, and must stay on the machine.
+pub(crate) fn http_client(server: &Url, timeout_seconds: u64) -> Result<reqwest::Client, SettingError> {
     choose_tls_provider();
     let builder = reqwest::Client::builder()
         .redirect(reqwest::redirect::Policy::none())
         .user_agent(concat!("waybill/", env!("CARGO_PKG_VERSION")));
+    let builder = if is_loopback(server) { builder.no_proxy() } else { builder };
     let built = builder.connect_timeout(Duration::from_secs(10)).timeout(Duration::from_secs(timeout_seconds)).build();
     built.map_err(|error| {
         SettingError(format!("no HTTP client could be made; is ca-certificates installed? {}", error_chain(&error)))

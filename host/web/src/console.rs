@@ -63,7 +63,7 @@ pub(crate) async fn action(
     let (key, mut fields) =
         (input::idempotency_key(&parts.headers)?, format!("{}&", parts.uri.query().unwrap_or_default()).into_bytes());
     let upload = if route.is_some_and(|route| route.takes_file) {
-        Some((input::content(&parts.headers, body)?, site.place_for_upload()?))
+        Some((input::content(&parts.headers, body)?, site.uploads.take(&caller.name, &visit.connection)?))
     } else {
         let most = route.map_or(waybill_api::Route::SMALL_BODY_BYTES, |route| route.most_body_bytes);
         fields.extend(input::bounded_body(&parts.headers, body, most).await?);
@@ -71,7 +71,7 @@ pub(crate) async fn action(
     };
     let tasks = site.tasks.clone();
     let perform = async move {
-        let (file, _place) = upload.unzip();
+        let ((file, _upload_place), _request_place) = (upload.unzip(), visit.place);
         let visit = waybill_console::Visit::begin(&site.gateway, caller, preferences(&parts.headers), &fields).await?;
         Ok(Html(waybill_console::perform(&visit, &name, key, file).await))
     };

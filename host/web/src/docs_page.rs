@@ -19,7 +19,7 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, headers: HeaderMap) -> R
     let body = html! {
         @if let Some(session) = session {
             form method="post" action="/logout" { "Signed in as " b { (session.name) } " " button { "Sign out" } }
-        } @else if site.provider.is_some() {
+        } @else if site.provider.get().is_some() {
             a href="/login" { "Sign in" }
         }
         p { (prose(at(&DOCUMENT, "/info/description"))) " For programs: " a href="/v1/openapi.json" { "openapi.json" } }

@@ -9,35 +9,45 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, stream};
 use serde_json::json;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 use tracing::{Instrument, Span};
 use waybill_api::Call;
 use waybill_api::requests::job_reads::EventBatch;
 use waybill_operations::OperationError;
+use waybill_store::Timestamp;
 
 use crate::authenticate;
 use crate::input::text;
+use crate::places::Place;
 use crate::problem::Problem;
-use crate::site::{MOST_STREAMS, Site};
+use crate::site::{Site, Visit};
 
 const EVERY: Duration = Duration::from_millis(500);
+/// The type of an event that only gives the client an id from which to resume.
+const POSITION: &str = "stream.position";
+/// How long a stream goes without an id, so that a purge does not overtake a client that gets no events. The time is fixed,
+/// because an id at each change would show when other tenants work.
+const POSITION_EVERY: Duration = Duration::from_hours(1);
 
 struct Follower {
     site: Arc<Site>,
     headers: HeaderMap,
     call: Call,
     caught_up: bool,
-    _place: OwnedSemaphorePermit,
+    last_sent: Option<Instant>,
+    _place: Place,
 }
 
-pub(crate) async fn open(site: Arc<Site>, headers: HeaderMap, mut call: Call) -> Result<Response, Problem> {
-    let place = Arc::clone(&site.streams).try_acquire_owned();
-    let place = place.map_err(|_| {
-        Problem::new(429, "TooManyRequests", format!("this host has {MOST_STREAMS} open streams already"))
-    })?;
+pub(crate) async fn open(
+    site: Arc<Site>,
+    visit: &Visit,
+    headers: HeaderMap,
+    mut call: Call,
+) -> Result<Response, Problem> {
+    let place = site.streams.take(&call.caller.name, &visit.connection)?;
     call.input.extend(text(&headers, "last-event-id").map(|id| ("cursor".to_owned(), id.into())));
     let (stop, span) = (site.stop.clone(), Span::current());
-    let mut follower = Follower { site, headers, call, caught_up: false, _place: place };
+    let mut follower = Follower { site, headers, call, caught_up: false, last_sent: None, _place: place };
     // The first read comes before the response begins, so that a refusal gets its own HTTP status.
     let first = follower.read().await?;
     let later = stream::unfold(follower, move |follower| follower.next().instrument(span.clone()));
@@ -67,10 +77,15 @@ impl Follower {
             .iter()
             .map(|one| Event::default().id(&one.id).event(&one.event.kind).data(json!(one.event).to_string()))
             .collect();
-        let before = self.call.input.insert("cursor".to_owned(), batch.next.clone().into());
-        // An id alone is no event, but the client resumes from it.
-        if events.is_empty() && before.is_none_or(|before| before != batch.next) {
-            events.push(Event::default().id(batch.next));
+        self.call.input.insert("cursor".to_owned(), batch.next.clone().into());
+        // It has data, because some clients take a frame with only an id for an event, and then fail to read it.
+        if events.is_empty() && self.last_sent.is_none_or(|at| at.elapsed() >= POSITION_EVERY) {
+            let timestamp = Timestamp(waybill_telemetry::wall_clock());
+            let data = json!({ "type": POSITION, "timestamp": timestamp, "data": {} });
+            events.push(Event::default().id(batch.next).event(POSITION).data(data.to_string()));
+        }
+        if !events.is_empty() {
+            self.last_sent = Some(Instant::now());
         }
         self.caught_up = batch.caught_up;
         Ok(events)

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::Extension;
@@ -21,9 +22,12 @@ use crate::site::{Site, Visit};
 
 /// A host stays ready while its broker is unreachable, because jobs can still be created.
 pub(crate) async fn ready(State(site): State<Arc<Site>>) -> Result<&'static str, Problem> {
+    let lookups = site.token_lookups.load(Ordering::Relaxed);
     match tokio::time::timeout(Duration::from_secs(2), waybill_store::installation(&site.gateway.pool)).await {
         Ok(Ok(_)) => Ok("ok\n"),
         Ok(Err(error)) => Err(Problem::new(503, "Unavailable", error.to_string())),
+        // The check has waited behind other requests, which the database does answer.
+        Err(_) if site.token_lookups.load(Ordering::Relaxed) != lookups => Ok("ok\n"),
         Err(_) => Err(Problem::new(503, "Unavailable", "the database does not answer")),
     }
 }

@@ -1,6 +1,7 @@
 //! Accepts connections, with TLS if there is a certificate, until the host stops.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,12 +20,12 @@ use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use waybill_api::Gateway;
 
+use crate::connections::{Connection, Connections};
+use crate::current_provider::CurrentProvider;
 use crate::router;
 use crate::settings::{Http, SettingError};
-use crate::site::Site;
+use crate::site::{MOST_CONNECTIONS, Site};
 
-/// Further connections wait. This is half of the usual limit of open files, so that deliveries have the rest.
-const MOST_CONNECTIONS: usize = 512;
 /// The port that is tried first if the configuration allows any.
 const USUAL_PORT: u16 = 8470;
 const MOST_HEADER_BYTES: usize = 32 << 10;
@@ -50,11 +51,7 @@ impl Server {
         stop: CancellationToken,
     ) -> Result<Self, SettingError> {
         let (tls, site) = (acceptor(settings)?, Arc::new(Site::new(settings, gateway, stop)?));
-        if !address.ip().is_loopback() && tls.is_none() && site.proxies.is_empty() {
-            return Err(SettingError(format!(
-                "[http] listen is {address}, so tokens would cross the network unprotected; set certificate_file and key_file, or trusted_proxies if a proxy ends TLS"
-            )));
-        }
+        check_protection(address, settings)?;
         let failed = |error| SettingError(format!("[http] listen: {address} cannot be used: {error}"));
         let first = if address.port() == 0 { SocketAddr::new(address.ip(), USUAL_PORT) } else { address };
         let listener = TcpListener::bind(&[first, address][..]).await.map_err(failed)?;
@@ -63,27 +60,40 @@ impl Server {
         Ok(Self { listener, tls, router: router::router(&site, api), site, url })
     }
 
+    /// The handle through which a reload changes how people sign in.
+    pub fn provider(&self) -> CurrentProvider {
+        self.site.provider.clone()
+    }
+
     /// After the stop, requests that have begun are answered.
     pub async fn run(self) {
         let Self { listener, mut tls, site, router, .. } = self;
         let (places, mut minutes) =
             (Arc::new(Semaphore::new(MOST_CONNECTIONS)), tokio::time::interval(Duration::from_mins(1)));
+        let mut connections = Connections::default();
         loop {
-            let (place, accepted) = tokio::select! {
+            let accepted = tokio::select! {
                 () = site.stop.cancelled() => break,
                 _ = minutes.tick() => {
                     refresh(&site, &mut tls);
                     continue;
                 }
-                next = async { (Arc::clone(&places).acquire_owned().await, listener.accept().await) } => next,
+                next = listener.accept() => next,
             };
             match accepted {
                 Ok((stream, peer)) => {
-                    let served = serve(stream, peer, tls.clone(), router.clone(), site.stop.clone());
+                    if places.available_permits() == 0 {
+                        connections.close_idlest();
+                    }
+                    let (place, open) = (Arc::clone(&places).acquire_owned().await, connections.add());
+                    let served = serve(stream, peer, Arc::clone(&open), tls.clone(), router.clone(), site.stop.clone());
                     site.tasks.spawn(async move {
-                        if let Err(error) = served.await {
-                            tracing::debug!(%peer, %error, "a connection ended early");
+                        match open.closed.run_until_cancelled(served).await {
+                            Some(Ok(())) => {}
+                            Some(Err(error)) => tracing::debug!(%peer, %error, "a connection ended early"),
+                            None => tracing::debug!(%peer, "a connection was closed to make room for a new one"),
                         }
+                        open.closed.cancel();
                         drop(place);
                     });
                 }
@@ -111,6 +121,7 @@ fn refresh(site: &Site, tls: &mut Option<TlsAcceptor>) {
 async fn serve(
     stream: TcpStream,
     peer: SocketAddr,
+    open: Arc<Connection>,
     tls: Option<TlsAcceptor>,
     router: Router,
     stop: CancellationToken,
@@ -123,6 +134,7 @@ async fn serve(
     let router = TowerToHyperService::new(router);
     let service = service_fn(move |mut request| {
         request.extensions_mut().insert(peer);
+        request.extensions_mut().insert(Arc::clone(&open));
         router.call(request)
     });
     let mut builder = http1::Builder::new();
@@ -139,14 +151,29 @@ async fn serve(
     Ok(connection.await?)
 }
 
-fn acceptor(settings: &Http) -> Result<Option<TlsAcceptor>, SettingError> {
-    let (certificate, key) = match (&settings.certificate_file, &settings.key_file) {
-        (None, None) => return Ok(None),
-        (Some(certificate), Some(key)) => (certificate, key),
+/// Refuses an address at which tokens would be sent in the clear.
+pub(crate) fn check_protection(address: SocketAddr, settings: &Http) -> Result<(), SettingError> {
+    if address.ip().is_loopback() || settings.certificate_file.is_some() || !settings.trusted_proxies.is_empty() {
+        return Ok(());
+    }
+    Err(SettingError(format!(
+        "[http] listen is {address}, so tokens would cross the network unprotected; set certificate_file and key_file, or trusted_proxies if a proxy ends TLS"
+    )))
+}
+
+/// The files of the certificate and of its key, if the host ends TLS itself.
+pub(crate) fn tls_files(settings: &Http) -> Result<Option<(&Path, &Path)>, SettingError> {
+    match (settings.certificate_file.as_deref(), settings.key_file.as_deref()) {
+        (None, None) => Ok(None),
+        (Some(certificate), Some(key)) => Ok(Some((certificate, key))),
         (None, Some(_)) | (Some(_), None) => {
-            return Err(SettingError("[http] needs both certificate_file and key_file".to_owned()));
+            Err(SettingError("[http] needs both certificate_file and key_file".to_owned()))
         }
-    };
+    }
+}
+
+pub(crate) fn acceptor(settings: &Http) -> Result<Option<TlsAcceptor>, SettingError> {
+    let Some((certificate, key)) = tls_files(settings)? else { return Ok(None) };
     let chain = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect);
     let chain = chain.map_err(|error| {
         SettingError(format!("[http] certificate_file {} cannot be read as PEM: {error}", certificate.display()))

@@ -3,7 +3,10 @@
 //! A sign-in's one secret stays in the browser's cookie. State, nonce and challenge are derived from it, so any host can
 //! finish what another began. The provider is asked anew each time, so its keys may change.
 
+use std::collections::BTreeSet;
+
 use axum::BoxError;
+use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation};
 use serde::Deserialize;
@@ -13,7 +16,9 @@ use url::Url;
 use waybill_api::secret::digest;
 use waybill_operations::tenants::{self, Tenant};
 use waybill_rules::access::Grants;
+use waybill_telemetry::log::error_chain;
 
+use crate::claims::Claims;
 use crate::client::http_client;
 use crate::settings::{Oidc, SettingError, protected_url, secret};
 
@@ -45,20 +50,36 @@ struct Keys {
     keys: Vec<Value>,
 }
 
-type Claims = Map<String, Value>;
+/// How a provider says why it refuses a request.
+#[derive(Deserialize)]
+struct Refusal {
+    error: String,
+    #[serde(default)]
+    error_description: String,
+}
+
+type Object = Map<String, Value>;
 
 pub(crate) fn derived(purpose: &str, verifier: &str) -> String {
     data_encoding::BASE64URL_NOPAD.encode(&digest(&format!("{purpose}{verifier}")))
 }
 
+pub(crate) fn issuer(settings: &Oidc) -> Result<Url, SettingError> {
+    protected_url("[http.oidc] issuer", &settings.issuer)
+}
+
+/// The address to which the provider sends the browser back.
+pub(crate) fn redirect(public_url: Option<&str>) -> Result<Url, SettingError> {
+    let mut redirect = protected_url("[http] public_url, which [http.oidc] needs,", public_url.unwrap_or_default())?;
+    redirect.set_path("/login/callback");
+    Ok(redirect)
+}
+
 impl Provider {
     pub fn new(settings: &Oidc, public_url: Option<&str>) -> Result<Self, SettingError> {
-        protected_url("[http.oidc] issuer", &settings.issuer)?;
-        let mut redirect =
-            protected_url("[http] public_url, which [http.oidc] needs,", public_url.unwrap_or_default())?;
-        redirect.set_path("/login/callback");
+        let (issuer, redirect) = (issuer(settings)?, redirect(public_url)?);
         let secret = secret("[http.oidc]", settings.secret_file.as_deref(), settings.secret_env.as_deref())?;
-        Ok(Self { settings: settings.clone(), secret, redirect, client: http_client(10)? })
+        Ok(Self { settings: settings.clone(), secret, redirect, client: http_client(&issuer, 10)? })
     }
 
     /// Where the browser goes to sign in.
@@ -89,34 +110,41 @@ impl Provider {
         ];
         let endpoint = protected_url("its token_endpoint", &provider.token_endpoint)?;
         let tokens: Tokens = fetch(self.client.post(endpoint).basic_auth(id, Some(secret)).form(&form)).await?;
-        let mut claims = self.verify(&tokens.id_token, fetch(self.client.get(&provider.jwks_uri)).await?)?;
+        let claims = self.verify(&tokens.id_token, fetch(self.client.get(&provider.jwks_uri)).await?)?;
         if claims.get("nonce") != Some(&derived("nonce", verifier).into())
             || claims.get("azp").is_some_and(|party| *party != self.settings.client_id)
         {
             return Err("the ID token belongs to another sign-in".into());
         }
-        if let Some(endpoint) = provider.userinfo_endpoint {
-            let more: Claims = fetch(
-                self.client.get(protected_url("its userinfo_endpoint", &endpoint)?).bearer_auth(tokens.access_token),
+        let Some(endpoint) = provider.userinfo_endpoint.filter(|_| self.settings.userinfo) else {
+            return Ok(Claims::new(claims, Object::new()));
+        };
+        let request = self.client.get(protected_url("its userinfo_endpoint", &endpoint)?);
+        let more: Object = fetch(request.bearer_auth(tokens.access_token)).await.map_err(|error| {
+            format!(
+                "the user information cannot be read: {}; if the ID token has the claims that you need, set userinfo = false under [http.oidc]",
+                error_chain(error.as_ref())
             )
-            .await?;
-            if more.get("sub") != claims.get("sub") {
-                return Err("the user information is about another person".into());
-            }
-            add_user_information(&mut claims, more);
+        })?;
+        if more.get("sub") != claims.get("sub") {
+            return Err("the user information is about another person".into());
         }
-        if !claims.get("email_verified").is_some_and(|verified| verified == true || verified == "true") {
-            claims.remove("email");
-        }
-        Ok(claims)
+        Ok(Claims::new(claims, more))
+    }
+
+    /// The person's values of the claims that the rules test, in sentences for that person.
+    pub fn tested_values(&self, claims: &Claims) -> String {
+        let tested: BTreeSet<_> = self.settings.access.iter().map(|rule| rule.claim.as_str()).collect();
+        let sentence = |claim: &str| {
+            let values = claims.values(claim);
+            (!values.is_empty()).then(|| format!(" Your claim {claim} has: {}.", values.join(", ")))
+        };
+        tested.into_iter().filter_map(sentence).collect()
     }
 
     /// What the rules give a person with these claims.
     pub fn grants(&self, claims: &Claims, known: &[Tenant]) -> Grants {
-        let applying = self.settings.access.iter().filter(|rule| match claims.get(&rule.claim) {
-            Some(Value::Array(values)) => values.iter().any(|value| *value == rule.value),
-            value => value.is_some_and(|value| *value == rule.value),
-        });
+        let applying = self.settings.access.iter().filter(|rule| claims.has(&rule.claim, &rule.value));
         let tenant = |typed: &String| match typed.parse().or_else(|_| tenants::choose(known, Some(typed))) {
             _ if typed == "*" => Some(None),
             found => {
@@ -130,21 +158,31 @@ impl Provider {
         )
     }
 
-    fn verify(&self, token: &str, keys: Keys) -> Result<Claims, BoxError> {
-        let header = jsonwebtoken::decode_header(token)?;
-        let key = keys
+    /// Without a key id in the token, each of the provider's public keys is tried.
+    fn verify(&self, token: &str, keys: Keys) -> Result<Object, BoxError> {
+        const ADVICE: &str = "have the provider sign ID tokens with RS256, PS256, ES256, ES384 or EdDSA";
+        let header = jsonwebtoken::decode_header(token)
+            .map_err(|error| format!("the ID token cannot be read: {error}; {ADVICE}"))?;
+        let keys = keys
             .keys
             .into_iter()
             .filter_map(|key| serde_json::from_value::<Jwk>(key).ok())
             .filter(|key| header.kid.is_none() || key.common.key_id == header.kid)
             .filter_map(|key| DecodingKey::from_jwk(&key).ok())
-            .find(|key| key.family() != AlgorithmFamily::Hmac)
-            .ok_or("none of its public keys has signed the ID token")?;
-        let mut validation = Validation::new_for_family(key.family());
-        validation.set_issuer(&[&self.settings.issuer]);
-        validation.set_audience(&[&self.settings.client_id]);
-        validation.set_required_spec_claims(&["iss", "aud", "exp", "sub"]);
-        Ok(jsonwebtoken::decode(token, &key, &validation)?.claims)
+            .filter(|key| key.family() != AlgorithmFamily::Hmac);
+        for key in keys {
+            let mut validation = Validation::new_for_family(key.family());
+            validation.set_issuer(&[&self.settings.issuer]);
+            validation.set_audience(&[&self.settings.client_id]);
+            validation.set_required_spec_claims(&["iss", "aud", "exp", "sub"]);
+            match jsonwebtoken::decode(token, &key, &validation) {
+                Ok(verified) => return Ok(verified.claims),
+                Err(error) if matches!(error.kind(), ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Err(format!("none of its public keys has signed the ID token, whose algorithm is {:?}; {ADVICE}", header.alg)
+            .into())
     }
 
     async fn discover(&self) -> Result<Discovery, BoxError> {
@@ -160,23 +198,19 @@ impl Provider {
     }
 }
 
-/// Adds the user information to the claims of the ID token. `email_verified` counts only for the address that came with it.
-fn add_user_information(claims: &mut Claims, mut more: Claims) {
-    match more.get("email") {
-        None => drop(more.remove("email_verified")),
-        Some(address) if claims.get("email") != Some(address) => drop(claims.remove("email_verified")),
-        Some(_) => {}
-    }
-    claims.extend(more);
-}
-
 async fn fetch<T: DeserializeOwned>(request: reqwest::RequestBuilder) -> Result<T, BoxError> {
-    let (mut response, mut body) = (request.send().await?.error_for_status()?, Vec::new());
+    let (mut response, mut body) = (request.send().await?, Vec::new());
     while let Some(chunk) = response.chunk().await? {
         body.extend_from_slice(&chunk);
         if body.len() > 1 << 20 {
             return Err("its answer has more than 1 MiB".into());
         }
+    }
+    if !response.status().is_success() {
+        let why = serde_json::from_slice::<Refusal>(&body)
+            .map(|refusal| format!(": {} {}", refusal.error, refusal.error_description))
+            .unwrap_or_default();
+        return Err(format!("{} answered {}{}", response.url(), response.status(), why.trim_end()).into());
     }
     Ok(serde_json::from_slice(&body)?)
 }

@@ -7,7 +7,7 @@ use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 use waybill_api::requests::job_reads::FollowEvents;
-use waybill_api::{ENDPOINTS, Endpoint, Operation, Route, Scope};
+use waybill_api::{ENDPOINTS, Endpoint, Limiting, Operation, Route, Scope};
 
 use crate::input::IF_MATCH;
 use crate::problem::{ProblemDocument, advice};
@@ -74,7 +74,13 @@ fn operation(endpoint: &Endpoint, schemas: &mut SchemaGenerator) -> Value {
             parameters.push(parameter(&name, "query", is_required(&name), schema));
         }
     }
-    let over = if route.scope == Scope::Installation { " for all tenants" } else { "" };
+    let over = if route.scope == Scope::Installation {
+        " for all tenants"
+    } else if endpoint.limiting == Limiting::Refused {
+        ", and a token that is not limited to destinations"
+    } else {
+        ""
+    };
     let mut operation = BTreeMap::from([
         ("operationId", json!(route.name)),
         ("tags", json!([route.name.split('.').next()])),
@@ -125,7 +131,7 @@ fn responses(route: &Route, answer: &Value, is_edit: bool) -> Value {
             json!({ "schema": { "type": "string", "format": "binary" } }),
         )]);
     } else if route.name == FollowEvents::ROUTE.name {
-        content.insert("text/event-stream", json!({}));
+        content.insert("text/event-stream", json!({ "schema": { "type": "string" } }));
     }
     let successes = [route.status].into_iter().chain(route.pending.first().map(|_| 202));
     let successes = successes.map(|status| (status, json!({ "description": if status == 202 { "Requested, and not done yet." } else { "Done." }, "content": content })));

@@ -14,6 +14,7 @@ use tracing::Instrument;
 use waybill_api::ENDPOINTS;
 use waybill_telemetry::{metric, trace};
 
+use crate::connections::Connection;
 use crate::input::{Fields, text};
 use crate::problem::Problem;
 use crate::site::{Site, Visit};
@@ -71,6 +72,7 @@ fn api_routes() -> Router<Arc<Site>> {
 async fn around(
     State(site): State<Arc<Site>>,
     Extension(peer): Extension<SocketAddr>,
+    Extension(connection): Extension<Arc<Connection>>,
     mut request: Request,
     next: Next,
 ) -> Response {
@@ -80,7 +82,9 @@ async fn around(
     let request_id = text(request.headers(), "x-request-id")
         .filter(is_plain)
         .map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
-    let visit = Visit { request_id: request_id.clone(), address: client_address(&site, peer.ip(), request.headers()) };
+    connection.note_use();
+    let address = client_address(&site, peer.ip(), request.headers());
+    let visit = Visit { request_id: request_id.clone(), address, connection, place: Arc::default() };
     // The route's pattern is recorded and never the path, which may contain a secret.
     let route = request.extensions().get::<MatchedPath>().map_or("other", MatchedPath::as_str).to_owned();
     let method = ["GET", "POST", "PUT", "PATCH"].into_iter().find(|known| request.method() == known).unwrap_or("other");
@@ -89,10 +93,11 @@ async fn around(
         tracing::error_span!("request", %request_id, %method, %route),
         text(request.headers(), "traceparent"),
     );
-    request.extensions_mut().insert(visit);
+    request.extensions_mut().insert(visit.clone());
 
     let began = Instant::now();
     let mut response = next.run(request).instrument(span.clone()).await;
+    drop(visit);
     let status = response.status().as_u16();
     span.in_scope(|| {
         if method == "GET" && status < 400 {
@@ -125,9 +130,17 @@ fn client_address(site: &Site, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
         headers.get_all("x-forwarded-for").iter().flat_map(|value| value.to_str().unwrap_or_default().split(','));
     let (mut address, mut earlier) = (peer.to_canonical(), forwarded.rev());
     while site.proxies.iter().any(|proxy| proxy.contains(&address))
-        && let Some(Ok(before)) = earlier.next().map(|text| text.trim().parse())
+        && let Some(before) = earlier.next().and_then(forwarded_address)
     {
         address = before;
     }
     address
+}
+
+/// Some proxies add the client's port, or put an IPv6 address in brackets.
+fn forwarded_address(entry: &str) -> Option<IpAddr> {
+    let entry = entry.trim();
+    let bare = entry.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(entry);
+    let address = bare.parse::<IpAddr>().or_else(|_| entry.parse::<SocketAddr>().map(|socket| socket.ip()));
+    address.ok().map(|address| address.to_canonical())
 }

@@ -71,7 +71,14 @@ pub struct Oidc {
     /// The claim that names a person in the records of their actions. `email` counts only if the provider has verified it.
     #[serde(default = "default_claim")]
     pub name_claim: String,
+    /// Whether the host also asks the provider's endpoint for user information. Without it, only the ID token's claims count.
+    #[serde(default = "yes")]
+    pub userinfo: bool,
     pub access: Vec<AccessRule>,
+}
+
+const fn yes() -> bool {
+    true
 }
 
 fn default_scopes() -> String {
@@ -85,9 +92,10 @@ fn default_claim() -> String {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AccessRule {
-    /// The claim that this rule tests, such as `groups` or `email`.
+    /// The claim that this rule tests, such as `groups` or `email`. Dots lead into a nested claim, as in `realm_access.roles`.
     pub claim: String,
-    /// The rule applies to a person whose claim has this value, or is a list that contains it.
+    /// The rule applies to a person whose claim has this value, or is a list that contains it. Write a boolean or a
+    /// number in quotes. Case matters, except for `email`.
     pub value: String,
     /// The roles that this rule gives.
     pub roles: Vec<AccessRole>,
@@ -130,28 +138,66 @@ const fn number<const N: u16>() -> u16 {
     N
 }
 
+/// Where the secret of a table is stored.
+pub(crate) struct SecretSource<'a> {
+    /// The table's heading, with which each error begins.
+    table: String,
+    place: SecretPlace<'a>,
+}
+
+enum SecretPlace<'a> {
+    File(&'a Path),
+    Variable(&'a str),
+}
+
+pub(crate) fn secret_source<'a>(
+    table: &str,
+    file: Option<&'a Path>,
+    variable: Option<&'a str>,
+) -> Result<SecretSource<'a>, SettingError> {
+    let place = match (file, variable) {
+        (Some(file), None) => SecretPlace::File(file),
+        (None, Some(name)) => SecretPlace::Variable(name),
+        (None, None) | (Some(_), Some(_)) => {
+            return Err(SettingError(format!("{table} needs either secret_file or secret_env")));
+        }
+    };
+    Ok(SecretSource { table: table.to_owned(), place })
+}
+
+impl SecretSource<'_> {
+    pub fn read(&self) -> Result<String, SettingError> {
+        let text = match self.place {
+            SecretPlace::File(file) => std::fs::File::open(file)
+                .and_then(waybill_rules::text::bounded)
+                .and_then(waybill_rules::text::from_file)
+                .map_err(|error| format!("secret_file {} cannot be read: {error}", file.display())),
+            #[expect(clippy::disallowed_methods, reason = "the operator names the variable")]
+            SecretPlace::Variable(name) => {
+                std::env::var(name).map_err(|_| "secret_env names a variable that is not set".to_owned())
+            }
+        };
+        text.map(|text| text.trim().to_owned()).map_err(|why| SettingError(format!("{} {why}", self.table)))
+    }
+}
+
 /// Reads the secret of a table.
 pub(crate) fn secret(table: &str, file: Option<&Path>, variable: Option<&str>) -> Result<String, SettingError> {
-    let text = match (file, variable) {
-        (Some(file), None) => std::fs::File::open(file)
-            .and_then(waybill_rules::text::bounded)
-            .and_then(waybill_rules::text::from_file)
-            .map_err(|error| format!("secret_file {} cannot be read: {error}", file.display())),
-        #[expect(clippy::disallowed_methods, reason = "the operator names the variable")]
-        (None, Some(name)) => std::env::var(name).map_err(|_| "secret_env names a variable that is not set".to_owned()),
-        (None, None) | (Some(_), Some(_)) => Err("needs either secret_file or secret_env".to_owned()),
-    };
-    text.map(|text| text.trim().to_owned()).map_err(|why| SettingError(format!("{table} {why}")))
+    secret_source(table, file, variable)?.read()
+}
+
+pub(crate) fn is_loopback(url: &Url) -> bool {
+    match url.host() {
+        Some(Host::Domain(name)) => name == "localhost",
+        Some(Host::Ipv4(address)) => address.is_loopback(),
+        Some(Host::Ipv6(address)) => address.is_loopback(),
+        None => false,
+    }
 }
 
 /// An address to which secrets may be sent.
 pub(crate) fn protected_url(what: &str, text: &str) -> Result<Url, SettingError> {
-    let is_protected = |url: &Url| match (url.scheme(), url.host()) {
-        ("https", _) | ("http", Some(Host::Domain("localhost"))) => true,
-        ("http", Some(Host::Ipv4(address))) => address.is_loopback(),
-        ("http", Some(Host::Ipv6(address))) => address.is_loopback(),
-        _ => false,
-    };
+    let is_protected = |url: &Url| url.scheme() == "https" || (url.scheme() == "http" && is_loopback(url));
     Url::parse(text)
         .ok()
         .filter(is_protected)

@@ -40,13 +40,13 @@ pub(crate) fn form(site: &Site, message: &str) -> Html<String> {
     let body = html! {
         div #sign-in.card {
             @if !message.is_empty() { p.note.bad role="alert" { (message) } }
-            @if site.provider.is_some() { a.button.primary href="/login" { "Sign in with your company's account" } }
+            @if site.provider.get().is_some() { a.button.primary href="/login" { "Sign in with your company's account" } }
             form.fields method="post" action="/login/token" {
                 label {
                     "Token" input type="password" name="token" required;
                     small { "An admin makes one under System, Tokens, or with " code { "waybill token create" } ". On the host's machine, " code { "waybill console" } " prints a link that signs in." }
                 }
-                button.primary[site.provider.is_none()] { "Sign in with the token" }
+                button.primary[site.provider.get().is_none()] { "Sign in with the token" }
             }
         }
     };
@@ -137,29 +137,25 @@ pub(crate) async fn callback(
         .await;
     };
     if code.is_empty() {
-        return refuse(
-            &site,
-            &visit,
-            "unknown",
-            &format!("The provider refused the sign-in: {}", parameter(&uri, "error")),
-        )
-        .await;
+        let why = format!("{} {}", parameter(&uri, "error"), parameter(&uri, "error_description"));
+        tracing::warn!(why = why.trim(), "the provider of OpenID Connect refused a sign-in");
+        return refuse(&site, &visit, "unknown", &format!("The provider refused the sign-in: {}", why.trim())).await;
     }
     let claims = provider.claims(&code, verifier).await.map_err(|error| provider_failed(&error))?;
-    let claim = &provider.settings.name_claim;
+    let (claim, came) = (&provider.settings.name_claim, claims.summary());
     let is_name = |name: &&str| (1..=200).contains(&name.trim().len()) && !name.contains(char::is_control);
-    let Some(name) = claims.get(claim).and_then(|name| name.as_str()).filter(is_name) else {
-        return refuse(
-            &site,
-            &visit,
-            "unknown",
-            &format!("The provider gave no verified {claim} for you. See name_claim and scopes under [http.oidc]."),
-        )
-        .await;
+    let Some(name) = claims.text(claim).filter(is_name) else {
+        tracing::warn!(name_claim = %claim, claims = %came, "a sign-in was refused, because the person has no name");
+        let why = format!(
+            "The provider gave no verified {claim} for you. See name_claim and scopes under [http.oidc]. {came}"
+        );
+        return refuse(&site, &visit, "unknown", &why).await;
     };
     let grants = provider.grants(&claims, &waybill_store::list_tenants(&site.gateway.pool).await?);
     if grants.0.is_empty() {
-        return refuse(&site, &visit, name, &format!("No rule gives {name} a role here. Ask an admin.")).await;
+        tracing::warn!(person = name, claims = %came, "a sign-in was refused, because no rule gives a role");
+        let why = format!("No rule gives {name} a role here. Ask an admin. {came}{}", provider.tested_values(&claims));
+        return refuse(&site, &visit, name, &why).await;
     }
     admit(&site, &visit, name, true, &grants, verifier.ends_with(FOR_TERMINAL)).await
 }
@@ -212,8 +208,8 @@ async fn refuse(site: &Site, visit: &Visit, name: &str, why: &str) -> Result<Res
     Err(Problem::new(403, "Forbidden", why).into())
 }
 
-fn provider(site: &Site) -> Result<&Provider, Problem> {
-    site.provider.as_ref().ok_or_else(|| {
+fn provider(site: &Site) -> Result<Arc<Provider>, Problem> {
+    site.provider.get().ok_or_else(|| {
         Problem::new(404, "NotFound", "This host has no provider for sign-in ([http.oidc]). Ask an admin for a token.")
     })
 }

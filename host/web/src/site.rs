@@ -2,38 +2,48 @@
 
 use std::net::IpAddr;
 use std::num::NonZeroU32;
-use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 use ipnet::IpNet;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 use waybill_api::Gateway;
 
-use crate::oidc::Provider;
-use crate::problem::Problem;
+use crate::connections::Connection;
+use crate::current_provider::CurrentProvider;
+use crate::places::{Place, Places};
 use crate::settings::{Http, SettingError};
 
 /// The limit for sign-ins, and for requests without a valid token, from one address.
 const STRANGERS_PER_MINUTE: NonZeroU32 = NonZeroU32::MIN.saturating_add(59);
-pub(crate) const MOST_STREAMS: usize = 128;
+/// This is half of the usual limit of open files, so that deliveries have the rest.
+pub(crate) const MOST_CONNECTIONS: usize = 512;
+/// Requests with a valid token whose response has not begun. Uploads are among them.
+const MOST_REQUESTS: usize = 256;
+const MOST_STREAMS: usize = 128;
 /// Each upload holds a chunk of its file in memory.
 const MOST_UPLOADS: usize = 32;
 /// So does each download.
 const MOST_DOWNLOADS: usize = 16;
+const _: () =
+    assert!(MOST_REQUESTS + MOST_STREAMS + MOST_DOWNLOADS + 100 < MOST_CONNECTIONS, "health checks need room");
 
 pub(crate) struct Site {
     pub settings: Http,
     pub gateway: Gateway,
-    pub provider: Option<Provider>,
+    pub provider: CurrentProvider,
     pub proxies: Vec<IpNet>,
     pub by_token: DefaultKeyedRateLimiter<Uuid>,
     pub by_address: DefaultKeyedRateLimiter<IpAddr>,
-    pub streams: Arc<Semaphore>,
-    uploads: Arc<Semaphore>,
-    downloads: Arc<Semaphore>,
+    pub requests: Places,
+    pub streams: Places,
+    pub uploads: Places,
+    pub downloads: Places,
+    /// How often the database has answered the look-up of a token.
+    pub token_lookups: AtomicU64,
     /// The tasks of connections, and of writes whose clients may have disconnected.
     pub tasks: TaskTracker,
     pub stop: CancellationToken,
@@ -44,45 +54,35 @@ pub(crate) struct Site {
 pub(crate) struct Visit {
     pub request_id: String,
     pub address: IpAddr,
+    pub connection: Arc<Connection>,
+    /// Its place among the host's requests, once its token is accepted. It is free again when the last clone is dropped.
+    pub place: Arc<OnceLock<Place>>,
+}
+
+/// Reads an entry of `trusted_proxies`.
+pub(crate) fn network(text: &str) -> Result<IpNet, SettingError> {
+    text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)).map_err(|_| {
+        SettingError(format!("[http] trusted_proxies: {text:?} is neither an address nor a network such as 10.0.0.0/8"))
+    })
 }
 
 impl Site {
     pub fn new(settings: &Http, gateway: Gateway, stop: CancellationToken) -> Result<Self, SettingError> {
-        let network = |text: &String| {
-            let parsed = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-            parsed.map_err(|_| {
-                SettingError(format!(
-                    "[http] trusted_proxies: {text:?} is neither an address nor a network such as 10.0.0.0/8"
-                ))
-            })
-        };
         Ok(Self {
-            provider: settings
-                .oidc
-                .as_ref()
-                .map(|oidc| Provider::new(oidc, settings.public_url.as_deref()))
-                .transpose()?,
-            proxies: settings.trusted_proxies.iter().map(network).collect::<Result<_, _>>()?,
+            provider: CurrentProvider::new(settings.oidc.as_ref(), settings.public_url.as_deref())?,
+            proxies: settings.trusted_proxies.iter().map(|text| network(text)).collect::<Result<_, _>>()?,
             by_token: RateLimiter::keyed(Quota::per_second(settings.requests_per_second)),
             by_address: RateLimiter::keyed(Quota::per_minute(STRANGERS_PER_MINUTE)),
-            streams: Arc::new(Semaphore::new(MOST_STREAMS)),
-            uploads: Arc::new(Semaphore::new(MOST_UPLOADS)),
-            downloads: Arc::new(Semaphore::new(MOST_DOWNLOADS)),
+            requests: Places::new("requests", "TooManyRequests", MOST_REQUESTS),
+            streams: Places::new("event streams", "TooManyRequests", MOST_STREAMS),
+            uploads: Places::new("uploads", "Busy", MOST_UPLOADS),
+            downloads: Places::new("downloads", "Busy", MOST_DOWNLOADS),
+            token_lookups: AtomicU64::new(0),
             tasks: TaskTracker::new(),
             settings: settings.clone(),
             gateway,
             stop,
         })
-    }
-
-    pub fn place_for_upload(&self) -> Result<tokio::sync::OwnedSemaphorePermit, Problem> {
-        let busy = |_| Problem::new(429, "Busy", "this host is receiving as many files as it can; try again");
-        Arc::clone(&self.uploads).try_acquire_owned().map_err(busy)
-    }
-
-    pub fn place_for_download(&self) -> Result<tokio::sync::OwnedSemaphorePermit, Problem> {
-        let busy = |_| Problem::new(429, "Busy", "this host is giving as many files as it can; try again");
-        Arc::clone(&self.downloads).try_acquire_owned().map_err(busy)
     }
 
     /// True if browsers reach this host over TLS.

@@ -20,7 +20,7 @@ use waybill_telemetry::log::error_chain;
 
 use crate::client::http_client;
 use crate::links::ConsoleAddress;
-use crate::settings::{SettingError, Webhook, default_events, secret};
+use crate::settings::{SecretSource, SettingError, Webhook, default_events, secret_source};
 
 const ANSWER_WITHIN_SECONDS: u64 = 15;
 
@@ -33,34 +33,10 @@ pub fn drain(
     console: ConsoleAddress,
     stop: CancellationToken,
 ) -> Result<Drain, SettingError> {
-    let table = format!("[[webhook]] {}:", webhook.name);
-    let wrong = |why: &str| SettingError(format!("{table} {why}"));
-    let known = [
-        default_events(),
-        ["job.queued", "job.running", "job.delivering", "schedule.period_open"].map(str::to_owned).into(),
-        ["job.answered", "answer.needs_person"].map(str::to_owned).into(),
-        ["problem.opened", "problem.closed", "incident.opened", "incident.closed"].map(str::to_owned).into(),
-    ]
-    .concat();
-    if let Some(unknown) = webhook.events.iter().find(|event| !known.contains(event)) {
-        return Err(wrong(&format!("there is no event {unknown:?}; the events are {}", known.join(", "))));
+    if let Some(unknown) = unknown_events(webhook).into_iter().next() {
+        return Err(unknown);
     }
-    let url = Url::parse(&webhook.url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-    let url = url.ok_or_else(|| wrong("url must begin with https:// or http://"))?;
-    let key = |secret: &str| {
-        BASE64
-            .decode(secret.trim_start_matches("whsec_").as_bytes())
-            .ok()
-            .filter(|key| key.len() >= 24)
-            .map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key))
-    };
-    let keys: Option<Vec<_>> = secret(&table, webhook.secret_file.as_deref(), webhook.secret_env.as_deref())?
-        .split_whitespace()
-        .map(key)
-        .collect();
-    let keys = keys.filter(|keys| !keys.is_empty()).ok_or_else(|| {
-        wrong("its secret must be at least 24 bytes in Base64; make one with: echo whsec_$(openssl rand -base64 32)")
-    })?;
+    let (url, keys) = (url(webhook)?, keys(webhook)?);
     let channel = format!("webhook:{}", webhook.name);
     let settings = DispatcherSettings {
         publish_timeout: Duration::from_secs(2 * ANSWER_WITHIN_SECONDS),
@@ -70,12 +46,62 @@ pub fn drain(
     };
     Ok(Drain {
         pool: pool.clone(),
-        emitter: Arc::new(Sender { pool, url, keys, console, client: http_client(ANSWER_WITHIN_SECONDS)? }),
+        emitter: Arc::new(Sender { client: http_client(&url, ANSWER_WITHIN_SECONDS)?, pool, url, keys, console }),
         policy: DrainPolicy { max_failures: policy.max_failures.and(Some(webhook.max_failures.into())), ..policy },
         channel,
         settings,
         stop,
     })
+}
+
+/// A fault for each entry of `events` that is no type of event.
+pub(crate) fn unknown_events(webhook: &Webhook) -> Vec<SettingError> {
+    let known = [
+        default_events(),
+        ["job.queued", "job.running", "job.delivering", "schedule.period_open"].map(str::to_owned).into(),
+        ["job.awaits_approval", "job.answered", "answer.needs_person"].map(str::to_owned).into(),
+        ["problem.opened", "problem.closed", "incident.opened", "incident.closed"].map(str::to_owned).into(),
+    ]
+    .concat();
+    let unknown = webhook.events.iter().filter(|event| !known.contains(event));
+    unknown
+        .map(|event| wrong(webhook, &format!("there is no event {event:?}; the events are {}", known.join(", "))))
+        .collect()
+}
+
+pub(crate) fn url(webhook: &Webhook) -> Result<Url, SettingError> {
+    let url = Url::parse(&webhook.url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    url.ok_or_else(|| wrong(webhook, "url must begin with https:// or http://"))
+}
+
+pub(crate) fn key_source(webhook: &Webhook) -> Result<SecretSource<'_>, SettingError> {
+    secret_source(&table(webhook), webhook.secret_file.as_deref(), webhook.secret_env.as_deref())
+}
+
+/// Reads the signing keys.
+pub(crate) fn keys(webhook: &Webhook) -> Result<Vec<hmac::Key>, SettingError> {
+    let key = |secret: &str| {
+        BASE64
+            .decode(secret.trim_start_matches("whsec_").as_bytes())
+            .ok()
+            .filter(|key| key.len() >= 24)
+            .map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key))
+    };
+    let keys: Option<Vec<_>> = key_source(webhook)?.read()?.split_whitespace().map(key).collect();
+    keys.filter(|keys| !keys.is_empty()).ok_or_else(|| {
+        wrong(
+            webhook,
+            "its secret must be at least 24 bytes in Base64; make one with: echo whsec_$(openssl rand -base64 32)",
+        )
+    })
+}
+
+fn table(webhook: &Webhook) -> String {
+    format!("[[webhook]] {}:", webhook.name)
+}
+
+fn wrong(webhook: &Webhook, why: &str) -> SettingError {
+    SettingError(format!("{} {why}", table(webhook)))
 }
 
 struct Sender {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use uuid::Uuid;
-use waybill_broker::{Nats, Published, Publisher, Receiver, Wakeup};
+use waybill_broker::{Nats, NatsSettings, Published, Publisher, Receiver, Wakeup};
 use waybill_rules::job::status::Role;
 use waybill_tests::nats::NatsServer;
 use waybill_tests::{SeededDatabase, failover, wait};
@@ -24,8 +24,9 @@ impl Broker {
     async fn on(db: SeededDatabase, mut server: Option<NatsServer>) -> anyhow::Result<Self> {
         let mut nats = None;
         if let Some(server) = &mut server {
-            let connected = Nats::connect(&server.url()).await.map_err(anyhow::Error::from_boxed)?;
-            assert!(connected.ensure_stream(1).await? && !connected.ensure_stream(1).await?);
+            let settings = NatsSettings { urls: server.url(), replicas: 1, ..NatsSettings::default() };
+            let connected = Nats::connect(&settings).await.map_err(anyhow::Error::from_boxed)?;
+            assert!(connected.ensure_stream().await? && !connected.ensure_stream().await?);
             nats = Some(connected);
         }
         Ok(Self {

@@ -74,6 +74,8 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("answer_parts", &[Api], ""),
     ("answer_rows", &[Api], ""),
     ("_sqlx_migrations", ALL, ""),
+    ("migration_compatibility", ALL, ""),
+    ("event_timelines", &[Api], ""),
     ("hosts", ALL, ""),
     ("export_jobs", BUT_DISPATCHER, ""),
     ("export_jobs", &[Dispatcher], "id tenant_id status destination_id priority"),

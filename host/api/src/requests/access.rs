@@ -1,9 +1,11 @@
 //! Tokens and sign-in links.
 
+use std::collections::BTreeSet;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_operations::{Message, OperationError, ids};
+use waybill_operations::{Message, OperationError, destinations, ids};
 use waybill_rules::access::{AccessRole, Grants};
 use waybill_rules::job::status::Role;
 use waybill_store::tokens::{self, NewToken, Token, TokenKind};
@@ -48,6 +50,10 @@ pub struct CreateToken {
     /// For all tenants, and for the installation itself.
     #[serde(default)]
     pub all_tenants: bool,
+    /// Limits the token to these destinations of one tenant, by their names or ids. It then sees and changes nothing of others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1))]
+    pub destinations: Option<Vec<String>>,
     /// 90 days by default.
     pub expires_in_seconds: Option<std::num::NonZeroU32>,
 }
@@ -77,18 +83,35 @@ impl Operation for CreateToken {
         if tenants.is_empty() {
             tenants.push(if self.all_tenants { None } else { Some(tenant(None).await?) });
         }
+        let mut grants = Grants::of(&self.roles, &tenants);
+        if let Some(typed) = &self.destinations {
+            grants = grants.limited_to(&ids_of_destinations(context, &tenants, typed).await?);
+        }
         let lasts =
             std::time::Duration::from_secs(self.expires_in_seconds.map_or(90 * 86_400, |seconds| seconds.get().into()));
         let new = NewToken {
             name,
             kind: TokenKind::Token,
-            grants: &Grants::of(&self.roles, &tenants),
+            grants: &grants,
             by: &context.caller.name,
             lasts,
             proves_name: true,
         };
         Ok(secret::issue(&context.pool, &new).await?)
     }
+}
+
+async fn ids_of_destinations(context: &Context, tenants: &[Option<Uuid>], typed: &[String]) -> Result<Vec<Uuid>> {
+    let (&[Some(tenant)], [_, ..]) = (tenants, typed) else {
+        return Err(OperationError::invalid(
+            "a token that is limited to destinations needs exactly one tenant, and at least one destination",
+        ));
+    };
+    let mut found = BTreeSet::new();
+    for one in typed {
+        found.insert(destinations::existing(&context.pool, tenant, one).await?);
+    }
+    Ok(found.into_iter().collect())
 }
 
 /// List all tokens, and the sign-ins that still count.

@@ -144,6 +144,7 @@ async fn matching(context: &Context, search: String, time_zone: Option<String>) 
             statuses: statuses.to_vec(),
             search: Some(search.clone()),
             time_zone: time_zone.clone(),
+            within: context.destinations().map(<[Uuid]>::to_vec),
             limit: LARGEST_PAGE,
             ..jobs::JobQuery::default()
         };

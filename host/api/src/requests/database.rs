@@ -164,7 +164,7 @@ impl Operation for AcceptLoss {
 
 async fn job_of_any_tenant(context: &Context, typed: &str) -> Result<Uuid> {
     if let [only] = store::list_tenants(&context.pool).await?.as_slice() {
-        return Ok(waybill_operations::jobs::resolve(&context.pool, only.id, typed).await?.id);
+        return Ok(waybill_operations::jobs::resolve(&context.pool, only.id, None, typed).await?.id);
     }
     waybill_operations::ids::whole(typed)
         .ok_or_else(|| OperationError::invalid("there are several tenants, so name the job by its whole id"))

@@ -21,7 +21,7 @@ impl Operation for ListDestinations {
     const ROUTE: Route = Route::get("destination.list", "/destinations");
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        destinations::list(&context.pool, context.tenant).await
+        destinations::list(&context.pool, context.tenant, context.destinations()).await
     }
 }
 

@@ -162,6 +162,8 @@ pub struct Terms {
     pub destination: Uuid,
     #[serde(default)]
     pub destination_name: String,
+    /// What it exports: the parameters.
+    #[schemars(with = "serde_json::Map<String, Value>")]
     pub scope: Value,
     pub not_before: Option<Timestamp>,
     /// Also the `ETag` header.

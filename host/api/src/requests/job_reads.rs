@@ -54,6 +54,7 @@ impl Operation for ListJobs {
             time_zone: self.time_zone,
             statuses: statuses.collect::<Result<_>>()?,
             destination: self.destination,
+            within: context.destinations().map(<[Uuid]>::to_vec),
             delivery_key: self.delivery_key,
             created_by: self.created_by,
             after: self.cursor.map(|cursor| read_cursor(&cursor).ok_or_else(wrong)).transpose()?,
@@ -329,16 +330,18 @@ impl Operation for FollowEvents {
             None => head.last,
             Some("start") => head.purged_through,
             Some(cursor) => {
-                let position = cursor.strip_prefix(&head.history).and_then(|rest| rest.strip_prefix('-')?.parse().ok());
-                position.filter(|position| (head.purged_through..=head.last).contains(position)).ok_or_else(|| {
-                    let text = "The stream cannot go on from this cursor: events were purged, the database was restored, or it is none of ours. Follow from now on, and read the current states: ";
+                head.position(cursor).ok_or_else(|| {
+                    let text = "The stream cannot go on from this cursor: events were purged, a restore or failover has lost some, or it is none of ours. Follow from now on, and read the current states: ";
                     OperationError::conflict("CursorLost", Message::new(text).action(Action::ListJobs { tenant: context.tenant }))
                 })?
             }
         };
-        let (through, id) = (head.last.min(after + POSITIONS), |position| format!("{}-{position}", head.history));
+        let (through, id) = (head.last.min(after + POSITIONS), |position| head.cursor(position));
         let mut events = store::events::between(&context.pool, context.tenant, after, through).await?;
         events.retain(|event| self.job.is_none() || self.job == event.data.job.map(|job| job.to_string()));
+        // An incident may tell of several destinations.
+        let is_limited = context.destinations().is_some();
+        events.retain(|event| context.sees(event.data.destination) && !(is_limited && event.data.incident.is_some()));
         let items = events.into_iter().map(|event| StreamedEvent { id: id(event.position), event }).collect();
         Ok(EventBatch { items, next: id(through), caught_up: through == head.last })
     }

@@ -54,7 +54,7 @@ impl Operation for TestChannel {
         let name = &self.name;
         let Some(message) = incidents::send_test(&context.pool, name).await? else {
             let text = format!(
-                "no host has a channel {name:?}; add it as [[notify]] to the configuration, and restart the host"
+                "no host has a channel {name:?}; add it as [[notify]] to the configuration, and reload the host"
             );
             return Err(OperationError::not_found("NoSuchChannel", Message::new(text)));
         };

@@ -19,7 +19,8 @@ impl Operation for ListConcerns {
     const ROUTE: Route = Route { scope: Scope::Granted, ..Route::get("installation.concerns", "/concerns") };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        attention::all_concerns(&context.pool, context.caller.grants.tenants(AccessRole::Reader).as_deref()).await
+        let tenants = context.caller.grants.tenants(AccessRole::Reader);
+        attention::all_concerns(&context.pool, tenants.as_deref(), context.destinations()).await
     }
 }
 

@@ -10,8 +10,8 @@ use waybill_operations::owed::states::{FileState, label};
 use waybill_operations::words::counted;
 use waybill_operations::{OperationError, destinations, times};
 use waybill_rules::access::AccessRole;
+use waybill_store::LARGEST_PAGE;
 use waybill_store::owed::problems;
-use waybill_store::{self as store, LARGEST_PAGE};
 
 use super::fields::{Done, Limit, Words};
 use crate::operation::{Context, Operation, Result};
@@ -43,12 +43,12 @@ impl Operation for ShowDay {
         let skip = skip.ok_or_else(|| {
             OperationError::invalid("cursor must be the `next` of a page, and a day lists at most 20,000 files; choose one destination, or list the jobs")
         })?;
-        let destination = match &self.destination {
-            Some(typed) => Some(destinations::existing(&context.pool, context.tenant, typed).await?),
-            None => None,
+        let destinations = match &self.destination {
+            Some(typed) => Some(vec![destinations::existing(&context.pool, context.tenant, typed).await?]),
+            None => context.destinations().map(<[_]>::to_vec),
         };
         let query =
-            DayQuery { date: self.date, zone: times::zone(self.time_zone)?, destination, skip, limit: self.limit.0 };
+            DayQuery { date: self.date, zone: times::zone(self.time_zone)?, destinations, skip, limit: self.limit.0 };
         day::read(&context.pool, context.tenant, query).await
     }
 }
@@ -70,11 +70,11 @@ impl Operation for ShowLastDays {
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         const MOST_DESTINATIONS: usize = 50;
         let (pool, tenant) = (&context.pool, context.tenant);
-        let wanted = match &self.destination {
-            Some(typed) => vec![destinations::existing(pool, tenant, typed).await?],
-            None => {
-                store::destinations_of(pool, tenant).await?.iter().take(MOST_DESTINATIONS).map(|one| one.id).collect()
-            }
+        let wanted = if let Some(typed) = &self.destination {
+            vec![destinations::existing(pool, tenant, typed).await?]
+        } else {
+            let all = destinations::states(pool, tenant, context.destinations()).await?;
+            all.iter().take(MOST_DESTINATIONS).map(|one| one.id).collect()
         };
         last_days::read(pool, tenant, &wanted, &times::zone(self.time_zone)?).await
     }
@@ -90,7 +90,8 @@ impl Operation for ShowAttention {
     const ROUTE: Route = Route { scope: Scope::Granted, ..Route::get("installation.attention", "/attention") };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        attention::read(&context.pool, context.caller.grants.tenants(AccessRole::Reader).as_deref()).await
+        let tenants = context.caller.grants.tenants(AccessRole::Reader);
+        attention::read(&context.pool, tenants.as_deref(), context.destinations()).await
     }
 }
 
@@ -138,9 +139,11 @@ impl Operation for DismissJobs {
                 ));
             }
         };
-        let mut answers = Vec::new();
+        let (mut answers, within) = (Vec::new(), context.destinations());
         for typed in &named {
-            answers.push(dismiss(&context.pool, context.tenant, typed, &context.caller.name, &self.reason.0).await?);
+            answers.push(
+                dismiss(&context.pool, context.tenant, within, typed, &context.caller.name, &self.reason.0).await?,
+            );
         }
         let dismissed = answers.iter().filter(|one| one.outcome == "Dismissed").count();
         let sentence = format!("You dismissed {dismissed} of {}.{more}", counted(answers.len() as u64, "file"));
@@ -151,7 +154,7 @@ impl Operation for DismissJobs {
 /// The files of a destination that can be dismissed, and a sentence if there are more than one request takes.
 async fn open_at(context: &Context, typed: &str) -> Result<(Vec<OneDismissal>, &'static str)> {
     let destination = destinations::existing(&context.pool, context.tenant, typed).await?;
-    let open = problems::list(&context.pool, Some(&[context.tenant]), Some(destination), LARGEST_PAGE + 1).await?;
+    let open = problems::list(&context.pool, Some(&[context.tenant]), Some(&[destination]), LARGEST_PAGE + 1).await?;
     let mut found: Vec<_> = (open.listed.into_iter().filter(|problem| problem.state != FileState::Unknown))
         .map(|problem| OneDismissal {
             job: problem.job.unwrap_or(problem.id).to_string(),

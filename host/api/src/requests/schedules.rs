@@ -106,7 +106,7 @@ impl Operation for ListSchedules {
                 siblings.iter().map(|state| ScheduleSummary::of(state, siblings, &outdated, self.runs.unwrap_or(3))),
             );
         }
-        summaries.retain(|one| !one.removed || !one.open_periods.is_empty());
+        summaries.retain(|one| context.sees(one.destination) && (!one.removed || !one.open_periods.is_empty()));
         Ok(summaries)
     }
 }

@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use serde_json::json;
 use waybill_api::requests::access::{CreateToken, ListTokens, RevokeToken};
 use waybill_api::requests::database::{AcceptLoss, ShowDatabase};
+use waybill_api::requests::destinations::ListDestinations;
 use waybill_api::requests::installation::{Diagnose, ListHosts};
 use waybill_api::requests::notifications::ListChannels;
 use waybill_api::requests::outbox::{ListDeadLetters, ReplayDeadLetters};
@@ -79,6 +80,10 @@ pub(super) async fn dead_letters(visit: &Visit<'_>) -> Result<Page> {
 
 pub(super) async fn tokens(visit: &Visit<'_>) -> Result<Page> {
     let tokens = visit.ask(ListTokens {}).await?;
+    let destinations = if visit.tenant.is_some() { visit.ask(ListDestinations {}).await? } else { Vec::new() };
+    let name_of = |id: &uuid::Uuid| {
+        destinations.iter().find(|one| one.destination == *id).map_or_else(|| id.to_string(), |one| one.name.clone())
+    };
     let rows = tokens.iter().filter(|token| !matches!(token.kind, TokenKind::Link)).map(|token| {
         let grants: Vec<_> = token
             .grants
@@ -93,6 +98,8 @@ pub(super) async fn tokens(visit: &Visit<'_>) -> Result<Page> {
                 )
             })
             .collect();
+        let limit = token.grants.destinations().map(|ids| ids.iter().map(name_of).collect::<Vec<_>>().join(", "));
+        let limit = limit.map(|names| format!("; only at {names}")).unwrap_or_default();
         let revoke = Form::new::<RevokeToken>("Revoke", json!({ "id": token.id }))
             .means(&format!("{} can no longer use it, from now on and for good.", token.name))
             .reason();
@@ -101,7 +108,7 @@ pub(super) async fn tokens(visit: &Visit<'_>) -> Result<Page> {
                 &token.name,
                 html! { (token.name) @if matches!(token.kind, TokenKind::Session) { small { "a sign-in" } } },
             ),
-            Cell::text(&grants.join(", ")),
+            Cell::text(&(grants.join(", ") + &limit)),
             Cell::recent(visit, token.last_used_at),
             Cell::time(visit, token.expires_at),
             if token.revoked_at.is_some() { Cell::text("revoked") } else { Cell::new("", revoke.button(visit)) },
@@ -113,6 +120,15 @@ pub(super) async fn tokens(visit: &Visit<'_>) -> Result<Page> {
         .required("name", "Name", "The person or program, as the audit will name them.")
         .with(html! {
             fieldset { legend { "Roles" } @for role in AccessRole::ALL { label.check { input type="checkbox" name="roles" value=(role.as_str()); (role.as_str()) small { (may(role)) } } } }
+            @if !destinations.is_empty() {
+                details {
+                    summary { "Limit it to destinations" }
+                    fieldset {
+                        legend { "If you choose none, it is for all" }
+                        @for one in &destinations { label.check { input type="checkbox" name="destinations" value=(one.destination); (one.name) } }
+                    }
+                }
+            }
             label { "Ends after" select name="expires_in_seconds" { @for days in [7, 90, 365] { option value=(days * 86_400) selected[days == 90] { (days) " days" } } } }
         });
     let body = html! {
@@ -125,8 +141,8 @@ pub(super) async fn tokens(visit: &Visit<'_>) -> Result<Page> {
 const fn may(role: AccessRole) -> &'static str {
     match role {
         AccessRole::Reader => "sees jobs and partners",
-        AccessRole::Creator => "creates jobs",
-        AccessRole::Operator => "cancels, disables, approves small exports",
+        AccessRole::Creator => "creates jobs, also with a file of its choice where that is allowed",
+        AccessRole::Operator => "edits, cancels, disables, approves, sees rows, sets serial numbers",
         AccessRole::Replacer => "sends replacements and resends",
         AccessRole::Reconciler => "settles and corrects outcomes",
         AccessRole::Downloader => "previews and downloads kept files",

@@ -48,7 +48,7 @@ pub struct AnswersOfJob {
 /// The tenant's answer whose id begins with `typed`.
 pub(super) async fn find(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Answer, OperationError> {
     let found = match ids::range(typed) {
-        Ok(range) => read::with_id_in(pool, tenant, &range).await?,
+        Ok(range) => read::with_id_in(pool, tenant, None, &range).await?,
         Err(_) => Vec::new(),
     };
     let id = if found.is_empty() { None } else { ids::choose(typed, found.iter().map(|one| one.answer))? };

@@ -2,12 +2,14 @@
 //!
 //! For reading, a key names its latest job. For a change it must leave no doubt, so it counts only while it has one job and
 //! is not also the beginning of another job's id. A repeated `job replace KEY` therefore never replaces the replacement.
+//!
+//! `within` has the destinations to which a token is limited. The jobs of other destinations then look like missing ones.
 
 use uuid::Uuid;
 use waybill_store::{self as store, Pool};
 
 use super::read::{list_by_id, no_such};
-use crate::action::JobRef;
+use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::ids;
 use crate::message::Message;
@@ -26,29 +28,36 @@ pub struct Named {
     pub doubt: Option<OperationError>,
 }
 
-/// Resolves the name of a job that is to be changed. A whole id is returned even if no job has it.
-pub async fn resolve(pool: &Pool, tenant: Uuid, typed: &str) -> Result<JobRef, OperationError> {
-    let Named { to_change, doubt, .. } = named(pool, tenant, typed).await?;
+/// Resolves the name of a job that is to be changed.
+pub async fn resolve(
+    pool: &Pool,
+    tenant: Uuid,
+    within: Option<&[Uuid]>,
+    typed: &str,
+) -> Result<JobRef, OperationError> {
+    let Named { to_change, doubt, .. } = named(pool, tenant, within, typed).await?;
     doubt.map_or(Ok(to_change), Err)
 }
 
-/// Finds what the text names. A whole id is returned even if no job has it.
-pub async fn named(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Named, OperationError> {
+/// Finds what the text names. Without `within`, a whole id is returned even if no job has it.
+pub async fn named(pool: &Pool, tenant: Uuid, within: Option<&[Uuid]>, typed: &str) -> Result<Named, OperationError> {
     if typed.contains('\0') {
         return Err(OperationError::invalid("neither an id nor a delivery key has the character NUL"));
     }
     let (range, job) = (ids::range(typed).ok(), |id| JobRef { tenant, id });
-    let (by_key, by_id): (Vec<_>, Vec<_>) =
-        store::jobs_named(pool, tenant, range.as_ref(), typed).await?.into_iter().partition(|found| found.by_key);
+    let (by_key, by_id): (Vec<_>, Vec<_>) = store::jobs_named(pool, tenant, within, range.as_ref(), typed)
+        .await?
+        .into_iter()
+        .partition(|found| found.by_key);
     let plainly = |id| Ok(Named { to_read: job(id), to_change: job(id), doubt: None });
-    if let Some(id) = ids::whole(typed).filter(|_| !by_id.is_empty() || by_key.is_empty()) {
+    if let Some(id) = ids::whole(typed).filter(|_| !by_id.is_empty() || (by_key.is_empty() && within.is_none())) {
         return plainly(id);
     }
     let Some(latest) = by_key.last() else {
         let id = if range.is_some() { ids::choose(typed, by_id.iter().map(|found| found.id))? } else { None };
         return match id {
             Some(id) => plainly(id),
-            None => by_file_name(pool, tenant, typed).await,
+            None => by_file_name(pool, tenant, within, typed).await,
         };
     };
     let mut candidates: Vec<_> = by_key.iter().rev().take(MOST_LISTED).rev().map(|found| found.id).collect();
@@ -67,13 +76,28 @@ pub async fn named(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Named, Oper
 }
 
 /// A file's name shows the latest job that had it. It changes no job, because other deliveries may use the name too.
-async fn by_file_name(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Named, OperationError> {
-    let search = store::JobSearch { text: Some(typed.to_owned()), ..store::JobSearch::default() };
+async fn by_file_name(
+    pool: &Pool,
+    tenant: Uuid,
+    within: Option<&[Uuid]>,
+    typed: &str,
+) -> Result<Named, OperationError> {
+    let destinations = within.unwrap_or_default().to_vec();
+    let search = store::JobSearch { text: Some(typed.to_owned()), destinations, ..store::JobSearch::default() };
     let found = store::list_jobs(pool, tenant, &search, None, store::LARGEST_PAGE).await?.jobs;
     let latest = found.iter().find(|job| job.expected.as_ref().is_some_and(|file| file.name == typed));
-    let job = JobRef::from(latest.ok_or_else(|| no_such(tenant, typed))?);
+    let job = JobRef::from(latest.ok_or_else(|| missing(tenant, within, typed))?);
     let doubt = several(pool, tenant, &format!("{typed} is the name of a file"), &[job.id]).await?;
     Ok(Named { to_read: job, to_change: job, doubt: Some(doubt) })
+}
+
+fn missing(tenant: Uuid, within: Option<&[Uuid]>, typed: &str) -> OperationError {
+    if within.is_none() {
+        return no_such(tenant, typed);
+    }
+    let message = Message::new(format!("the destinations of this token have no job with the id or key {typed}; `"))
+        .action(Action::ListJobs { tenant });
+    OperationError::not_found("NotFound", message.text("` shows their jobs"))
 }
 
 async fn several(pool: &Pool, tenant: Uuid, why: &str, candidates: &[Uuid]) -> Result<OperationError, OperationError> {

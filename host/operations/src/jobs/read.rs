@@ -88,6 +88,8 @@ pub struct JobQuery {
     pub statuses: Vec<Status>,
     /// A name or an id.
     pub destination: Option<String>,
+    /// The destinations to which a token is limited. Others look like missing ones.
+    pub within: Option<Vec<Uuid>>,
     pub delivery_key: Option<String>,
     pub created_by: Option<String>,
     pub after: Option<store::JobCursor>,
@@ -106,7 +108,8 @@ pub async fn list(pool: &Pool, tenant: Uuid, query: JobQuery) -> Result<JobList,
     let (mut search, mut understood) = (store::JobSearch::default(), None);
     if let Some(text) = query.search.as_ref().filter(|text| !text.trim().is_empty()) {
         let zone = times::zone(query.time_zone.clone())?;
-        let (all, now) = (store::destinations_of(pool, tenant).await?, store::clock(pool).await?);
+        let all = destinations::states(pool, tenant, query.within.as_deref()).await?;
+        let now = store::clock(pool).await?;
         search = search::parse(text, &all, &zone, now).map_err(OperationError::invalid)?;
         understood = Some(search::in_words(&search, &all, &zone));
     }
@@ -181,7 +184,9 @@ async fn narrowed(
             created_by: both(search.filter.created_by.as_slice(), query.created_by.as_slice())?.pop(),
             destination: None,
         };
-        Some(store::JobSearch { filter, destinations: both(&search.destinations, destination.as_slice())?, ..search })
+        let named = both(&search.destinations, destination.as_slice())?;
+        let destinations = both(&named, query.within.as_deref().unwrap_or_default())?;
+        Some(store::JobSearch { filter, destinations, ..search })
     };
     Ok(combined())
 }
@@ -273,6 +278,8 @@ pub struct JobSummary {
     /// What has become of its delivery key as a whole. It is left out of lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delivery: Option<explain::Delivery>,
+    /// Why it is Rejected, with a stable `code`.
+    #[schemars(with = "Option<serde_json::Map<String, serde_json::Value>>")]
     pub rejection: Option<serde_json::Value>,
     pub replaces: Option<Uuid>,
     /// Whether this replacement's file has other bytes than the one before it. This and the next five are left out of lists.

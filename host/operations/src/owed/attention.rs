@@ -57,11 +57,15 @@ impl Attention {
     }
 }
 
-/// Reads what needs a person in these tenants, or in the whole installation.
-pub async fn read(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Attention, OperationError> {
+/// Reads what needs a person in these tenants, or in the whole installation. With `destinations`, only theirs.
+pub async fn read(
+    pool: &Pool,
+    tenants: Option<&[Uuid]>,
+    destinations: Option<&[Uuid]>,
+) -> Result<Attention, OperationError> {
     let (mut owed, mut concerns, hosts) = tokio::try_join!(
-        problems::list(pool, tenants, None, MOST_OF_A_STATE),
-        health::concerns(pool, tenants),
+        problems::list(pool, tenants, destinations, MOST_OF_A_STATE),
+        health::concerns(pool, tenants, destinations),
         hosts::list(pool)
     )?;
     fill_in_causes(pool, &mut owed.listed).await?;
@@ -132,9 +136,13 @@ pub fn as_concerns(listed: &[Problem]) -> Vec<Concern> {
     listed.iter().flat_map(of_problem).collect()
 }
 
-/// All concerns and problems of these tenants, at most 50 of each kind.
-pub async fn all_concerns(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Concern>, OperationError> {
-    let mut listed = problems::list(pool, tenants, None, MOST_OF_A_STATE).await?.listed;
+/// All concerns and problems of these tenants and destinations, at most 50 of each kind.
+pub async fn all_concerns(
+    pool: &Pool,
+    tenants: Option<&[Uuid]>,
+    destinations: Option<&[Uuid]>,
+) -> Result<Vec<Concern>, OperationError> {
+    let mut listed = problems::list(pool, tenants, destinations, MOST_OF_A_STATE).await?.listed;
     fill_in_causes(pool, &mut listed).await?;
-    Ok([as_concerns(&listed), health::concerns(pool, tenants).await?].concat())
+    Ok([as_concerns(&listed), health::concerns(pool, tenants, destinations).await?].concat())
 }

@@ -59,7 +59,8 @@ pub struct DayQuery {
     /// As people type it, such as `yesterday`, `tuesday` or `2026-12-24`. `None` is today.
     pub date: Option<String>,
     pub zone: Zone,
-    pub destination: Option<Uuid>,
+    /// `None` is all of the tenant.
+    pub destinations: Option<Vec<Uuid>>,
     pub skip: u16,
     pub limit: u16,
 }
@@ -67,7 +68,7 @@ pub struct DayQuery {
 pub async fn read(pool: &Pool, tenant: Uuid, query: DayQuery) -> Result<Day, OperationError> {
     let (zone, present) = (&query.zone, days::present(pool).await?);
     let span = span_of(query.date.as_deref().unwrap_or("today"), zone, present.now)?;
-    let destinations = query.destination.as_ref().map(std::slice::from_ref);
+    let destinations = query.destinations.as_deref();
     let through = u32::from(query.skip) + u32::from(query.limit);
     let (recorded, plans) = tokio::try_join!(
         days::due_files(pool, tenant, destinations, &span, &WENT_WRONG, through),

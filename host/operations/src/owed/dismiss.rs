@@ -7,7 +7,7 @@ use waybill_store::owed::problems::{self, DismissalOutcome, FileState};
 use waybill_store::{self as store, Pool};
 
 use crate::error::{OperationError, RefusalKind};
-use crate::{command_line, jobs};
+use crate::{command_line, ids, jobs};
 
 /// What came of one dismissal.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -27,10 +27,11 @@ impl OneDismissal {
     }
 }
 
-/// `typed` names a job, or is the id of an expected file's problem.
+/// `typed` names a job, or is the id of an expected file's problem. With `within`, only those of these destinations count.
 pub async fn dismiss(
     pool: &Pool,
     tenant: Uuid,
+    within: Option<&[Uuid]>,
     typed: &str,
     person: &str,
     reason: &str,
@@ -41,8 +42,12 @@ pub async fn dismiss(
         outcome: outcome.to_owned(),
         sentence,
     };
-    let id = match jobs::resolve(pool, tenant, typed).await {
-        Ok(job) => job.id,
+    let found = match within.zip(ids::whole(typed)) {
+        Some((within, id)) if problems::is_at(pool, id, within).await? => Ok(id),
+        Some(_) | None => jobs::resolve(pool, tenant, within, typed).await.map(|job| job.id),
+    };
+    let id = match found {
+        Ok(id) => id,
         Err(OperationError::Refused(refusal)) if refusal.kind != RefusalKind::Unavailable => {
             return Ok(answer(None, &refusal.code, command_line::message(&refusal.message)));
         }

@@ -30,6 +30,8 @@ pub struct DestinationDetails {
     pub secret: Option<String>,
     pub host_keys: Option<Vec<String>>,
     pub queries: Option<Vec<String>>,
+    /// The digests of what an attempt works with, by name.
+    #[schemars(with = "Option<serde_json::Map<String, Value>>")]
     pub digests: Value,
 }
 

@@ -192,6 +192,11 @@ impl Destination {
         self.version.answers.as_ref()
     }
 
+    /// True if whoever may create a job can have bytes of their choice signed.
+    pub fn signs_finished_files(&self) -> bool {
+        self.signing_key.is_some() && self.rules.files != Some(false)
+    }
+
     pub fn is_rehearsed(&self) -> bool {
         self.meter.is_some()
     }

@@ -4,8 +4,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tokio_postgres::Client;
+use tokio_postgres::{Client, SimpleQueryMessage};
 use tokio_util::task::AbortOnDropHandle;
+use waybill_postgres::{Server, Target, place};
 
 use super::failure;
 use crate::SourceError;
@@ -19,6 +20,8 @@ const KEPT_FOR: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(super) struct Connection {
     pub client: Client,
+    /// Which of the address's servers it leads to, counted from 0.
+    pub server: usize,
     kept_until: Instant,
     _driver: AbortOnDropHandle<()>,
 }
@@ -28,8 +31,10 @@ pub(super) struct Connection {
 pub(super) struct Pool(Arc<Mutex<Vec<(String, Connection)>>>);
 
 impl Pool {
-    pub fn take(&self, url: &str) -> Option<Connection> {
-        self.idle().extract_if(.., |(its, _)| its == url).next().map(|(_, connection)| connection)
+    /// An idle connection: to this server of the address, if one is named.
+    pub fn take(&self, url: &str, server: Option<usize>) -> Option<Connection> {
+        let fits = |its: &str, connection: &Connection| its == url && server.is_none_or(|one| one == connection.server);
+        self.idle().extract_if(.., |(its, connection)| fits(its, connection)).next().map(|(_, connection)| connection)
     }
 
     pub fn keep(&self, url: String, connection: Connection) {
@@ -38,35 +43,78 @@ impl Pool {
         }
     }
 
-    pub async fn connect(&self, query: &str, url: &str) -> Result<Connection, SourceError> {
-        let wrong = |why: String| SourceError::Address { query: query.to_owned(), why };
-        let address = waybill_postgres::parse(url, None).map_err(|error| wrong(error.to_string()))?;
-        let (mut config, tls) =
-            address.client().map_err(|error| wrong(format!("its certificates cannot be used: {error}")))?;
-        let (at, within) =
-            (waybill_postgres::place(&address.options), address.connect_timeout.unwrap_or(CONNECT_WITHIN));
-        let Ok(connected) = tokio::time::timeout(within, config.application_name("waybill-source").connect(tls)).await
-        else {
-            return Err(SourceError::Unreachable {
-                query: query.to_owned(),
-                at,
-                why: format!("no answer within {} s", within.as_secs()),
-            });
-        };
-        let (client, mut line) = connected.map_err(|error| failure::unconnected(query, at, &error))?;
-        // Awaiting the connection would log the server's notices, which may quote rows. Errors reach the query anyway.
-        let driver = tokio::spawn(async move {
-            while let Some(Ok(_)) = std::future::poll_fn(|context| line.poll_message(context)).await {}
-        });
+    /// Connects to the first server that is of the kind which the address asks for, or else to the one that is named.
+    /// As in psql, a refused login ends the search.
+    pub async fn connect(&self, query: &str, url: &str, only: Option<usize>) -> Result<Connection, SourceError> {
+        let address = waybill_postgres::parse_source(url)
+            .map_err(|error| SourceError::Address { query: query.to_owned(), why: error.to_string() })?;
+        let within = address.connect_timeout.unwrap_or(CONNECT_WITHIN);
+        let mut failures = Vec::new();
+        for target in if only.is_some() { vec![Target::Any] } else { address.target.passes() } {
+            failures.clear();
+            for (number, server) in address.servers.iter().enumerate() {
+                if only.is_some_and(|only| only != number) {
+                    continue;
+                }
+                let why = match tokio::time::timeout(within, Box::pin(log_in(query, server, target))).await {
+                    Ok(Ok((client, driver))) => {
+                        return Ok(Connection { client, server: number, kept_until: self.expire(), _driver: driver });
+                    }
+                    Ok(Err(SourceError::Unreachable { why, .. })) => why,
+                    Ok(Err(error)) => return Err(error),
+                    Err(_) => format!("no answer within {} s", within.as_secs()),
+                };
+                failures.push(if address.servers.len() == 1 {
+                    why
+                } else {
+                    format!("{}: {why}", place(&server.options))
+                });
+            }
+        }
+        Err(SourceError::Unreachable { query: query.to_owned(), at: address.place(), why: failures.join("; ") })
+    }
+
+    /// Returns until when a connection that is made now may be reused, and closes it then if it is idle.
+    fn expire(&self) -> Instant {
         let (pool, kept_until) = (self.clone(), Instant::now() + KEPT_FOR);
         tokio::spawn(async move {
             tokio::time::sleep_until(kept_until).await;
             pool.idle().retain(|(_, connection)| connection.kept_until > kept_until);
         });
-        Ok(Connection { client, kept_until, _driver: AbortOnDropHandle::new(driver) })
+        kept_until
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<(String, Connection)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Logs in at one server. One of another kind than `target` counts as unreachable.
+async fn log_in(query: &str, server: &Server, target: Target) -> Result<(Client, AbortOnDropHandle<()>), SourceError> {
+    let (mut config, tls) = server.client().map_err(|error| SourceError::Address {
+        query: query.to_owned(),
+        why: format!("its certificates cannot be used: {error}"),
+    })?;
+    let unconnected = |error: tokio_postgres::Error| failure::unconnected(query, place(&server.options), &error);
+    let (client, mut line) = config.application_name("waybill-source").connect(tls).await.map_err(unconnected)?;
+    // Awaiting the connection would log the server's notices, which may quote rows. Errors reach the query anyway.
+    let driver = AbortOnDropHandle::new(tokio::spawn(async move {
+        while let Some(Ok(_)) = std::future::poll_fn(|context| line.poll_message(context)).await {}
+    }));
+    if target != Target::Any {
+        let answers = client.simple_query(Target::QUESTION).await.map_err(unconnected)?;
+        let is_true = |column: usize| {
+            answers.iter().any(
+                |answer| matches!(answer, SimpleQueryMessage::Row(row) if matches!(row.try_get(column), Ok(Some("t")))),
+            )
+        };
+        if let Some(why) = target.objection(is_true(0), is_true(1)) {
+            return Err(SourceError::Unreachable {
+                query: query.to_owned(),
+                at: place(&server.options),
+                why: why.to_owned(),
+            });
+        }
+    }
+    Ok((client, driver))
 }

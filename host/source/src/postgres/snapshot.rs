@@ -51,20 +51,22 @@ impl Transactions {
         let mut first = self.first.lock().await;
         match first.as_ref() {
             Some(first) if first.idle.swap(false, Ordering::SeqCst) => Ok(Arc::clone(first)),
-            Some(first) => self.begin(query, Some(&first.snapshot)).await,
+            Some(first) => self.begin(query, Some(first.as_ref())).await,
             None => Ok(Arc::clone(first.insert(self.begin(query, None).await?))),
         }
     }
 
-    async fn begin(&self, query: &str, snapshot: Option<&str>) -> Result<Arc<Transaction>, SourceError> {
+    /// Begins a transaction, with the snapshot of `first` if there is one. Only its server has that snapshot.
+    async fn begin(&self, query: &str, first: Option<&Transaction>) -> Result<Arc<Transaction>, SourceError> {
         let url = self.url.clone();
+        let (snapshot, server) = first.map(|first| (first.snapshot.as_str(), first.connection.server)).unzip();
         let statements = self.statements(snapshot);
-        let (connection, answers) = if let Some(kept) = self.pool.take(&url)
+        let (connection, answers) = if let Some(kept) = self.pool.take(&url, server)
             && let Ok(Ok(answers)) = tokio::time::timeout(QUICK_TIMEOUT, kept.client.simple_query(&statements)).await
         {
             (kept, answers)
         } else {
-            let new = self.pool.connect(query, &url).await?;
+            let new = self.pool.connect(query, &url, server).await?;
             let answers = new
                 .client
                 .simple_query(&statements)

@@ -33,9 +33,9 @@ impl NotifyCommand {
         let Self::Test { name, by } = self else {
             let names = backend.ask(&Tenant::NONE, None, ListChannels {}).await?;
             let none = if backend.config.notify.is_empty() {
-                "There is none, so nobody is told of a failure. Add [[notify]] to a host's configuration, and restart the host."
+                "There is none, so nobody is told of a failure. Add [[notify]] to a host's configuration, and reload the host."
             } else {
-                "No host has the channels of this configuration yet, so nobody is told of a failure. Restart the host."
+                "No host has the channels of this configuration yet, so nobody is told of a failure. Reload the host."
             };
             output.answer(&names, || if names.is_empty() { none.to_owned() } else { names.join("\n") })?;
             return Ok(Ended::Done);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 /// Where compiled components are kept.
 #[derive(Debug, clap::Args)]
-pub(super) struct Compiled {
+pub(in crate::cli) struct Compiled {
     /// Where compiled components are cached; other users must not have access [default: waybill/compiled in the user's cache
     /// directory].
     #[arg(long, env = "WAYBILL_PLUGIN_CACHE", value_name = "DIR")]

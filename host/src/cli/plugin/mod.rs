@@ -15,7 +15,7 @@ mod sources;
 mod template;
 mod test;
 
-pub(super) use cached::compiled_directory;
+pub(super) use cached::{Compiled, compiled_directory};
 
 use super::output::Output;
 use crate::cli::output::Ended;

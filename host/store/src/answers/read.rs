@@ -93,14 +93,20 @@ pub async fn list(pool: &Pool, tenant: Uuid, filter: Filter, most: u16) -> Resul
     described(pool, &run!(pool, "list_answers", query.fetch_all)?).await
 }
 
-/// At most two of the tenant's answers whose ids lie in a range.
-pub async fn with_id_in(pool: &Pool, tenant: Uuid, ids: &RangeInclusive<Uuid>) -> Result<Vec<Answer>, StoreError> {
+/// At most two of the tenant's answers whose ids lie in a range. With `destinations`, only theirs count.
+pub async fn with_id_in(
+    pool: &Pool,
+    tenant: Uuid,
+    destinations: Option<&[Uuid]>,
+    ids: &RangeInclusive<Uuid>,
+) -> Result<Vec<Answer>, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::answers_with_id_in
-         SELECT id FROM answers WHERE tenant_id = $1 AND id BETWEEN $2 AND $3 LIMIT 2",
+         SELECT id FROM answers WHERE tenant_id = $1 AND id BETWEEN $2 AND $3 AND coalesce(destination_id = ANY ($4), true) LIMIT 2",
         tenant,
         ids.start(),
-        ids.end()
+        ids.end(),
+        destinations
     );
     described(pool, &run!(pool, "answers_with_id_in", query.fetch_all)?).await
 }

@@ -6,9 +6,11 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use sqlx::Postgres;
 use sqlx::pool::PoolConnection;
-use sqlx::{PgPool, Postgres};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::connector::Connector;
 
 /// After this at the latest, an unused connection returns to the pool.
 const KEPT_FOR: Duration = Duration::from_millis(200);
@@ -17,7 +19,7 @@ pub(super) const AT_ONCE: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct ConnectionCache {
-    pool: PgPool,
+    pub connector: Connector,
     /// One permit for each connection of the pool. Callers queue here, because the pool does not see cached
     /// connections.
     turns: Arc<Semaphore>,
@@ -26,20 +28,18 @@ pub(super) struct ConnectionCache {
 }
 
 impl ConnectionCache {
-    pub fn of(pool: &PgPool) -> Arc<Self> {
-        let turns = Arc::new(Semaphore::new(pool.options().get_max_connections() as usize));
-        Arc::new(Self { pool: pool.clone(), turns, kept: Mutex::default() })
+    pub fn of(connector: Connector) -> Arc<Self> {
+        let turns = Arc::new(Semaphore::new(connector.pool.options().get_max_connections() as usize));
+        Arc::new(Self { connector, turns, kept: Mutex::default() })
     }
 
     pub async fn lend(&self) -> Result<(PoolConnection<Postgres>, OwnedSemaphorePermit), sqlx::Error> {
         let lent = async {
             let turn = Arc::clone(&self.turns).acquire_owned().await.map_err(|_| sqlx::Error::PoolClosed)?;
             let kept = self.kept().as_mut().and_then(Vec::pop);
-            Ok((if let Some(kept) = kept { kept } else { Box::pin(self.pool.acquire()).await? }, turn))
+            Ok((if let Some(kept) = kept { kept } else { Box::pin(self.connector.acquire()).await? }, turn))
         };
-        tokio::time::timeout(self.pool.options().get_acquire_timeout(), lent)
-            .await
-            .unwrap_or(Err(sqlx::Error::PoolTimedOut))
+        tokio::time::timeout(self.connector.within(), lent).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
     }
 
     pub fn keep(self: &Arc<Self>, connection: PoolConnection<Postgres>) {
@@ -64,7 +64,7 @@ impl ConnectionCache {
     pub async fn close(&self) {
         self.turns.close();
         self.return_all();
-        self.pool.close().await;
+        self.connector.pool.close().await;
     }
 
     fn kept(&self) -> MutexGuard<'_, Option<Vec<PoolConnection<Postgres>>>> {

@@ -99,6 +99,7 @@ pub(crate) mod sqlstate {
     pub const UNIQUE_VIOLATION: &str = "23505";
     pub const FOREIGN_KEY_VIOLATION: &str = "23503";
     pub const LOCK_NOT_AVAILABLE: &str = "55P03";
+    pub const DEADLOCK_DETECTED: &str = "40P01";
     pub const FINAL_NAME_HELD: &str = "WB006";
 }
 

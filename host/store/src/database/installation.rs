@@ -1,14 +1,19 @@
 //! Whether a database is one that this program can work with.
 
-use super::migrate::MIGRATIONS;
+use sqlx::migrate::Migrator;
+
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// A database with this program's schema.
+pub(super) static MIGRATIONS: Migrator = sqlx::migrate!("../../migrations");
+
+/// A database with this program's schema, or with a newer one that admits this program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Installation {
     /// When it was first migrated, in microseconds: the same in every copy, and another in every other installation.
     pub id: i64,
+    /// The number of its last migration.
+    pub schema: i64,
     /// The server's setting, which no session can change.
     pub fsync: bool,
 }
@@ -18,11 +23,11 @@ pub enum SchemaError {
     #[error("this database has no schema of Waybill; check its address, or run `waybill migrate`")]
     Missing,
     #[error(
-        "the database has schema {found:04}, and this program needs {needed:04}; stop the older hosts, then run `waybill migrate`"
+        "the database has schema {found:04}, and this program needs {needed:04}; run `waybill migrate`, but first stop any hosts of version 0.2.0 or earlier"
     )]
     Older { found: i64, needed: i64 },
     #[error(
-        "the database has schema {found:04}, which is newer than this program's {needed:04}; install the version that migrated it"
+        "the database has schema {found:04}, which is newer than this program's {needed:04} and does not admit it; install the version that migrated it"
     )]
     Newer { found: i64, needed: i64 },
     #[error(transparent)]
@@ -38,9 +43,31 @@ pub fn needed_schema() -> i64 {
 }
 
 pub async fn installation(pool: &Pool) -> Result<Installation, SchemaError> {
-    read(&mut *pool.acquire(ACT).await?).await
+    let mut connection = pool.acquire(ACT).await?;
+    let installation = read(&mut *connection).await?;
+    admit(&mut *connection, installation.schema).await?;
+    Ok(installation)
 }
 
+/// Fails if the schema is newer than this program's, unless each of the later migrations admits this program.
+pub(crate) async fn admit(connection: impl sqlx::PgExecutor<'_>, found: i64) -> Result<(), SchemaError> {
+    let needed = needed_schema();
+    if found <= needed {
+        return Ok(());
+    }
+    let is_admitted = sqlx::query_scalar!(
+        r#"-- store::admit_program
+           SELECT NOT EXISTS (SELECT FROM _sqlx_migrations LEFT JOIN migration_compatibility USING (version)
+                              WHERE version > $1 AND (oldest_schema IS NULL OR oldest_schema > $1)) AS "is_admitted!""#,
+        needed
+    )
+    .fetch_one(connection)
+    .await
+    .map_err(|error| StoreError::sort(ACT, error))?;
+    if is_admitted { Ok(()) } else { Err(SchemaError::Newer { found, needed }) }
+}
+
+/// Fails if the schema is missing or too old. The caller must also ask [`admit`].
 pub(crate) async fn read(connection: impl sqlx::PgExecutor<'_>) -> Result<Installation, SchemaError> {
     let row = sqlx::query!(
         r#"-- store::installation
@@ -59,7 +86,6 @@ pub(crate) async fn read(connection: impl sqlx::PgExecutor<'_>) -> Result<Instal
     match row.version.zip(row.id) {
         None => Err(SchemaError::Missing),
         Some((found, _)) if found < needed => Err(SchemaError::Older { found, needed }),
-        Some((found, _)) if found > needed => Err(SchemaError::Newer { found, needed }),
-        Some((_, id)) => Ok(Installation { id, fsync: row.fsync }),
+        Some((schema, id)) => Ok(Installation { id, schema, fsync: row.fsync }),
     }
 }

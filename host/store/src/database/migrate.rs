@@ -8,15 +8,22 @@ use std::error::Error;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use sqlx::migrate::Migrator;
 use sqlx::postgres::PgConnection;
 use sqlx::{AssertSqlSafe, Connection};
 use waybill_rules::job::status::Role;
 
-pub(super) static MIGRATIONS: Migrator = sqlx::migrate!("../../migrations");
+use super::error::sqlstate::{DEADLOCK_DETECTED, LOCK_NOT_AVAILABLE};
+use super::installation::{self, MIGRATIONS, needed_schema};
+use super::servers::Servers;
 
 /// Serialises migrations of one database. Any number does, as long as it is always this one.
 const MIGRATION_LOCK: i64 = 0x5761_7962_696c_6c01;
+
+/// Running hosts queue behind a migration that waits for a table, so it gives way after this time and tries again. It is
+/// longer than `deadlock_timeout`, after which PostgreSQL ends an autovacuum that is in the way.
+const GIVE_WAY: &str = "SET lock_timeout = '2s'";
+const MOST_TRIES: u32 = 20;
+const BETWEEN_TRIES: Duration = Duration::from_secs(1);
 
 /// What [`migrate`] did.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -66,10 +73,10 @@ pub async fn migrate(admin_url: &str) -> Result<Migrated, MigrateError> {
 pub(crate) fn administrator(url: &str) -> BoxFuture<'_, Result<PgConnection, sqlx::Error>> {
     Box::pin(async move {
         let address = waybill_postgres::parse(url, None).map_err(|error| sqlx::Error::Configuration(error.into()))?;
-        let options = address.options.extra_float_digits(None);
-        super::pooler::require_own_sessions(&options, address.connect_timeout.unwrap_or(Duration::from_secs(15)))
-            .await?;
-        PgConnection::connect_with(&options).await
+        let servers = Servers::of(address, Duration::from_secs(15));
+        let (primary, mut connection) = servers.reach().await?;
+        super::pooler::require_own_sessions(&mut connection, primary, servers.within).await?;
+        Ok(connection)
     })
 }
 
@@ -93,7 +100,15 @@ async fn migrate_on(connection: &mut PgConnection) -> Result<Migrated, MigrateEr
     hand_over(connection).await.map_err(|error| MigrateError::HandOver(error.into()))?;
 
     let before = applied(connection).await.map_err(|error| MigrateError::Migration(error.into()))?;
-    MIGRATIONS.run(&mut *connection).await.map_err(|error| MigrateError::Migration(error.into()))?;
+    match before.last() {
+        // A later release has migrated this database, so nothing is missing.
+        Some(&schema) if schema > needed_schema() => {
+            installation::admit(&mut *connection, schema)
+                .await
+                .map_err(|error| MigrateError::Migration(error.into()))?;
+        }
+        _ => apply(connection).await.map_err(|error| MigrateError::Migration(error.into()))?,
+    }
     let applied = MIGRATIONS
         .iter()
         .filter(|migration| !before.contains(&migration.version))
@@ -103,6 +118,25 @@ async fn migrate_on(connection: &mut PgConnection) -> Result<Migrated, MigrateEr
         })
         .collect();
     Ok(Migrated { roles_created, applied, already_applied: before.len() })
+}
+
+/// Applies the missing migrations, each in a transaction of its own.
+async fn apply(connection: &mut PgConnection) -> Result<(), sqlx::migrate::MigrateError> {
+    sqlx::query(GIVE_WAY).execute(&mut *connection).await?;
+    for _ in 1..MOST_TRIES {
+        match MIGRATIONS.run(&mut *connection).await {
+            Err(sqlx::migrate::MigrateError::ExecuteMigration(sqlx::Error::Database(answer), version))
+                if matches!(answer.code().as_deref(), Some(LOCK_NOT_AVAILABLE | DEADLOCK_DETECTED)) =>
+            {
+                tracing::warn!(version, "a table that this migration changes is in use; trying again");
+            }
+            ended => return ended,
+        }
+        // This sends the rollback, which frees the tables that the migration had locked already.
+        connection.ping().await?;
+        tokio::time::sleep(BETWEEN_TRIES).await;
+    }
+    MIGRATIONS.run(&mut *connection).await
 }
 
 /// True if the role was created now. Another database of the cluster may be migrating at the same moment.
@@ -131,7 +165,9 @@ async fn hand_over(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
         CASE WHEN current_setting('server_version_num')::integer < 160000 THEN 'MEMBER' ELSE 'SET' END)";
     let may_act: bool = sqlx::query_scalar(MAY_ACT).fetch_one(&mut *connection).await?;
     if !may_act {
-        sqlx::query("GRANT waybill_owner TO CURRENT_USER").execute(&mut *connection).await?;
+        // The administrator is named, because the keyword CURRENT_USER in a grant crashes some of Supabase's servers.
+        let name: String = sqlx::query_scalar("SELECT quote_ident(current_user)").fetch_one(&mut *connection).await?;
+        sqlx::query(AssertSqlSafe(format!("GRANT waybill_owner TO {name}"))).execute(&mut *connection).await?;
     }
     let create: bool = sqlx::query_scalar("SELECT has_schema_privilege('waybill_owner', 'public', 'CREATE')")
         .fetch_one(&mut *connection)

@@ -1,4 +1,5 @@
-//! Gives logins their passwords. Only a SCRAM verifier is sent, so no log of the server has a password.
+//! Gives logins their passwords. Unless the server demands more, only a SCRAM verifier is sent, so that no log of the
+//! server has a password.
 
 use std::num::NonZeroU32;
 
@@ -13,13 +14,31 @@ use crate::database::migrate::administrator;
 /// PostgreSQL's own default, 4096.
 const ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(4095);
 
-/// Sets all of these passwords, or none. They must be ASCII, which SCRAM takes as it is.
-pub async fn set_passwords(admin_url: &str, passwords: &[(Role, String)]) -> Result<(), StoreError> {
+/// How a password travels to the server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PasswordForm {
+    /// The password must be ASCII, which SCRAM takes as it is.
+    Verifier,
+    /// For a server that refuses verifiers.
+    Plain,
+}
+
+/// Sets all of these passwords, or none.
+pub async fn set_passwords(
+    admin_url: &str,
+    passwords: &[(Role, String)],
+    form: PasswordForm,
+) -> Result<(), StoreError> {
     const ACT: &str = "set_passwords";
     let mut connection = administrator(admin_url).await.map_err(|error| StoreError::never_sent(ACT, error))?;
-    // Neither can be a parameter. One is a constant, the other Base64.
-    let alter =
-        |(role, password): &(Role, String)| format!("ALTER ROLE {} PASSWORD '{}';", role.login(), verifier(password));
+    // Neither can be a parameter. The login is a constant, and a verifier is Base64.
+    let alter = |(role, password): &(Role, String)| {
+        let literal = match form {
+            PasswordForm::Verifier => format!("'{}'", verifier(password)),
+            PasswordForm::Plain => format!("E'{}'", password.replace('\\', "\\\\").replace('\'', "''")),
+        };
+        format!("ALTER ROLE {} PASSWORD {literal};", role.login())
+    };
     let statements: String = passwords.iter().map(alter).collect();
     connection.execute(AssertSqlSafe(statements)).await.map(drop).map_err(|error| StoreError::sort(ACT, error))
 }

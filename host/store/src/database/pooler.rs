@@ -11,16 +11,17 @@ pub const SHARED_SESSIONS: &str = "a connection pooler such as PgBouncer shares 
     connect directly, or set pool_mode = session for this database";
 
 /// Two clients must each keep a server process of their own. Nothing is prepared or set, so the pooler's other clients
-/// inherit nothing.
-pub(crate) async fn require_own_sessions(options: &PgConnectOptions, within: Duration) -> Result<(), sqlx::Error> {
+/// inherit nothing. `first` is a connection that was made with these options.
+pub(crate) async fn require_own_sessions(
+    first: &mut PgConnection,
+    options: &PgConnectOptions,
+    within: Duration,
+) -> Result<(), sqlx::Error> {
     let compare = async {
-        let mut first = PgConnection::connect_with(options).await?;
         let mut second = PgConnection::connect_with(options).await?;
-        let before = process(&mut first).await?;
-        let own = process(&mut second).await? != before
-            && process(&mut first).await? == before
-            && process(&mut first).await? == before;
-        first.close().await?;
+        let before = process(first).await?;
+        let own =
+            process(&mut second).await? != before && process(first).await? == before && process(first).await? == before;
         second.close().await?;
         if own { Ok(()) } else { Err(sqlx::Error::InvalidArgument(SHARED_SESSIONS.to_owned())) }
     };

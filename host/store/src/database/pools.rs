@@ -6,12 +6,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use sqlx::postgres::{PgConnectOptions, PgListener, PgPool, PgPoolOptions};
+use sqlx::postgres::{PgConnectOptions, PgListener, PgPoolOptions};
 use sqlx::{Connection as _, Executor as _, PgConnection};
 use tokio_util::task::TaskTracker;
 use waybill_rules::job::status::Role;
 
 use super::connection_cache::ConnectionCache;
+use super::connector::Connector;
+use super::login::{Login, LoginFiles, Secrets};
+use super::servers;
 use crate::database::connection::{self, Connection};
 use crate::database::error::StoreError;
 use crate::restores::witness::Witness;
@@ -19,7 +22,7 @@ use crate::restores::witness::Witness;
 /// How to reach the database.
 #[derive(Clone)]
 pub struct ConnectOptions {
-    /// A PostgreSQL URL. Its user is replaced by the role's login.
+    /// A PostgreSQL URL. Its user, or `{login}` in its user, is replaced by the role's login.
     pub url: String,
     /// The login's password, where the database asks for one.
     pub password: Option<String>,
@@ -48,10 +51,8 @@ impl ConnectOptions {
 
     /// Where the database is, for people: no user and no password.
     pub fn place(&self) -> String {
-        waybill_postgres::parse(&self.url, None).map_or_else(
-            |error| format!("an invalid address ({error})"),
-            |address| waybill_postgres::place(&address.options),
-        )
+        waybill_postgres::parse(&self.url, None)
+            .map_or_else(|error| format!("an invalid address ({error})"), |address| address.place())
     }
 }
 
@@ -61,7 +62,6 @@ impl ConnectOptions {
 #[derive(Clone, Debug)]
 pub struct Pool {
     role: Role,
-    inner: PgPool,
     cache: Arc<ConnectionCache>,
     statement_timeout: Duration,
     writes: TaskTracker,
@@ -70,33 +70,61 @@ pub struct Pool {
 
 /// Opens a pool that logs in as the role, and proves with one connection that it works.
 pub async fn connect(role: Role, options: &ConnectOptions) -> Result<Pool, StoreError> {
-    boxed(role, options).await
+    boxed(role, options, LoginFiles::default(), false).await
 }
 
 /// Opens a pool like [`connect`], after making sure that no pooler shares the database's sessions between clients.
-pub fn connect_with_own_sessions(role: Role, options: &ConnectOptions) -> BoxFuture<'_, Result<Pool, StoreError>> {
-    Box::pin(async move {
-        let never_sent = |error| StoreError::never_sent("connect", error);
-        let (settings, within) = session(role, options).map_err(never_sent)?;
-        super::pooler::require_own_sessions(&settings, within).await.map_err(never_sent)?;
-        connect(role, options).await
-    })
+pub fn connect_with_own_sessions(
+    role: Role,
+    options: &ConnectOptions,
+    files: LoginFiles,
+) -> BoxFuture<'_, Result<Pool, StoreError>> {
+    boxed(role, options, files, true)
 }
 
 /// Boxes the login, so that it is compiled once and does not enlarge each caller's future.
-fn boxed(role: Role, options: &ConnectOptions) -> BoxFuture<'_, Result<Pool, StoreError>> {
-    Box::pin(open(role, options))
+fn boxed(
+    role: Role,
+    options: &ConnectOptions,
+    files: LoginFiles,
+    checks_pooler: bool,
+) -> BoxFuture<'_, Result<Pool, StoreError>> {
+    let login = Login {
+        role,
+        given: Secrets { url: options.url.clone(), password: options.password.clone() },
+        files,
+        application: options.application.clone(),
+        within: options.acquire_timeout,
+    };
+    Box::pin(async move {
+        open(login, options, checks_pooler).await.map_err(|error| StoreError::never_sent("connect", error))
+    })
 }
 
-async fn open(role: Role, options: &ConnectOptions) -> Result<Pool, StoreError> {
-    const ACT: &str = "connect";
-    let statement_timeout = options.statement_timeout;
-    let (settings, within) = session(role, options).map_err(|error| StoreError::never_sent(ACT, error))?;
+async fn open(login: Login, options: &ConnectOptions, checks_pooler: bool) -> Result<Pool, sqlx::Error> {
+    let secrets = login.secrets()?;
+    let servers = login.servers(&secrets)?;
+    let (role, statement_timeout, target, within) =
+        (login.role, options.statement_timeout, servers.target, servers.within);
+    let settings = if let Some(only) = servers.only().filter(|_| !checks_pooler) {
+        only.clone()
+    } else {
+        let (primary, mut first) = servers.reach().await?;
+        if checks_pooler {
+            super::pooler::require_own_sessions(&mut first, primary, within).await?;
+        }
+        first.close().await?;
+        primary.clone()
+    };
     let witness = Arc::new(OnceLock::new());
     let shared = Arc::clone(&witness);
     let inner = PgPoolOptions::new()
         .after_connect(move |connection, _| {
-            Box::pin(prepare_session(connection, role, statement_timeout, shared.get().cloned()))
+            let witness = shared.get().cloned();
+            Box::pin(async move {
+                servers::require(connection, target).await?;
+                prepare_session(connection, role, statement_timeout, witness).await
+            })
         })
         .max_connections(options.connections)
         .acquire_timeout(within)
@@ -108,13 +136,11 @@ async fn open(role: Role, options: &ConnectOptions) -> Result<Pool, StoreError> 
         .connect_with(settings.clone())
         .await;
     let inner = match inner {
-        Ok(inner) => inner,
-        Err(sqlx::Error::PoolTimedOut) => {
-            return Err(StoreError::never_sent(ACT, why_none(&settings, within).await));
-        }
-        Err(error) => return Err(StoreError::never_sent(ACT, error)),
+        Err(sqlx::Error::PoolTimedOut) => return Err(why_none(&settings, within).await),
+        inner => inner?,
     };
-    Ok(Pool { role, cache: ConnectionCache::of(&inner), inner, statement_timeout, writes: TaskTracker::new(), witness })
+    let cache = ConnectionCache::of(Connector::new(inner, login, secrets, servers));
+    Ok(Pool { role, cache, statement_timeout, writes: TaskTracker::new(), witness })
 }
 
 /// What each connection does before its first statement.
@@ -158,18 +184,6 @@ async fn why_none(settings: &PgConnectOptions, within: Duration) -> sqlx::Error 
 /// A connection that rested this long may have been closed by the server or by something between.
 const RESTED: Duration = Duration::from_secs(2);
 
-/// The address for this login, and how long a connection may take.
-fn session(role: Role, options: &ConnectOptions) -> Result<(PgConnectOptions, Duration), sqlx::Error> {
-    let address = waybill_postgres::parse(&options.url, Some(role.login()))
-        .map_err(|error| sqlx::Error::Configuration(error.into()))?;
-    // Poolers refuse start-up parameters that they do not know.
-    let mut settings = address.options.application_name(&options.application).extra_float_digits(None);
-    if let Some(password) = &options.password {
-        settings = settings.password(password);
-    }
-    Ok((settings, address.connect_timeout.unwrap_or(options.acquire_timeout)))
-}
-
 impl Pool {
     /// The role that it logs in as.
     pub fn role(&self) -> Role {
@@ -212,7 +226,7 @@ impl Pool {
 
     /// A connection outside the pool: after a lost reply, those inside may be lost too.
     pub(crate) async fn fresh(&self) -> Result<Box<Connection>, sqlx::Error> {
-        self.lend(ConnectionCache::of(&self.apart())).await
+        self.lend(ConnectionCache::of(self.cache.connector.apart())).await
     }
 
     /// Boxed, or every statement's future would have room for a whole login, TLS included.
@@ -220,22 +234,17 @@ impl Pool {
         Box::pin(async move { Ok(Box::new(Connection::borrow(from, self.statement_timeout).await?)) })
     }
 
-    /// A connection that only listens. It is none of the pool's, so that it keeps no statement waiting.
+    /// A connection that only listens. It is none of the pool's, so that it keeps no statement waiting. Once it is lost,
+    /// ask for a new one: by itself it would return to the same server, with the same password.
     pub(crate) fn listener(&self) -> BoxFuture<'_, Result<PgListener, sqlx::Error>> {
         Box::pin(async move {
-            let mut listener = PgListener::connect_with(&self.apart()).await?;
+            let apart = self.cache.connector.apart();
+            // The listener takes this connection from that pool.
+            drop(apart.acquire().await?);
+            let mut listener = PgListener::connect_with(&apart.pool).await?;
             listener.ignore_pool_close_event(true);
+            listener.eager_reconnect(false);
             Ok(listener)
         })
-    }
-
-    /// A pool of one connection, which is opened when it is asked for.
-    fn apart(&self) -> PgPool {
-        PgPoolOptions::new()
-            .max_connections(1)
-            .max_lifetime(None)
-            .idle_timeout(None)
-            .acquire_timeout(self.inner.options().get_acquire_timeout())
-            .connect_lazy_with((*self.inner.connect_options()).clone())
     }
 }

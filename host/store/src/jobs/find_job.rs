@@ -42,9 +42,11 @@ pub struct NamedJob {
 }
 
 /// The first few of a tenant's jobs whose ids are in the range, and all with the delivery key, each group oldest first.
+/// With `destinations`, only their jobs count.
 pub async fn jobs_named(
     pool: &Pool,
     tenant: Uuid,
+    destinations: Option<&[Uuid]>,
     ids: Option<&RangeInclusive<Uuid>>,
     delivery_key: &str,
 ) -> Result<Vec<NamedJob>, StoreError> {
@@ -53,14 +55,16 @@ pub async fn jobs_named(
         r#"-- store::jobs_named
         SELECT id AS "id!", by_key AS "by_key!", replaces_job_id IS NULL AS "is_original!"
         FROM ((SELECT id, false AS by_key, replaces_job_id, created_at FROM export_jobs
-               WHERE tenant_id = $1 AND id BETWEEN $2 AND $3 ORDER BY id LIMIT 3)
+               WHERE tenant_id = $1 AND id BETWEEN $2 AND $3 AND coalesce(destination_id = ANY ($5), true) ORDER BY id LIMIT 3)
               UNION ALL
-              SELECT id, true, replaces_job_id, created_at FROM export_jobs WHERE tenant_id = $1 AND delivery_key = $4) AS named
+              SELECT id, true, replaces_job_id, created_at FROM export_jobs
+              WHERE tenant_id = $1 AND delivery_key = $4 AND coalesce(destination_id = ANY ($5), true)) AS named
         ORDER BY created_at, id"#,
         tenant,
         ids.map(|ids| *ids.start()),
         ids.map(|ids| *ids.end()),
-        delivery_key
+        delivery_key,
+        destinations
     );
     run!(pool, "jobs_named", query.fetch_all)
 }

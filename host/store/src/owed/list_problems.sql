@@ -1,7 +1,7 @@
 -- store::list_problems
 WITH open AS MATERIALIZED (
     SELECT * FROM open_problems
-    WHERE needs_person AND coalesce(tenant_id = ANY ($1), true) AND coalesce(destination_id = $2, true))
+    WHERE needs_person AND coalesce(tenant_id = ANY ($1), true) AND coalesce(destination_id = ANY ($2), true))
 SELECT jsonb_build_object(
     'counts', ARRAY(SELECT jsonb_build_object('destination', destination_id, 'state', state, 'count', count(*))
                     FROM open GROUP BY destination_id, state),

@@ -86,11 +86,22 @@ pub struct ProblemCount {
 pub async fn list(
     pool: &Pool,
     tenants: Option<&[Uuid]>,
-    destination: Option<Uuid>,
+    destinations: Option<&[Uuid]>,
     most: u16,
 ) -> Result<Problems, StoreError> {
-    let query = sqlx::query_file_scalar!("src/owed/list_problems.sql", tenants, destination, i64::from(most));
+    let query = sqlx::query_file_scalar!("src/owed/list_problems.sql", tenants, destinations, i64::from(most));
     Ok(run!(pool, "list_problems", query.fetch_one)?.0)
+}
+
+/// Whether one of these destinations has a problem with this id.
+pub async fn is_at(pool: &Pool, problem: Uuid, destinations: &[Uuid]) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::problem_is_at
+           SELECT EXISTS (SELECT FROM problems WHERE id = $1 AND destination_id = ANY ($2)) AS "found!""#,
+        problem,
+        destinations
+    );
+    run!(pool, "problem_is_at", query.fetch_one)
 }
 
 /// A problem that has not been announced in its present state.

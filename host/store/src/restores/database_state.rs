@@ -7,6 +7,7 @@ use waybill_rules::job::status::Status;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
+use crate::database::statement::run;
 
 /// The database's identity and what it holds back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,6 +68,15 @@ pub async fn database_state(pool: &Pool) -> Result<DatabaseState, StoreError> {
         held_back: held_back(&row.held.map(|Json(held)| held).unwrap_or_default()),
         standing: row.standing,
     })
+}
+
+/// True if PostgreSQL makes each commit wait for a standby. It cannot see what a storage system copies.
+pub async fn waits_for_standby(pool: &Pool) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::waits_for_standby
+           SELECT current_setting('synchronous_standby_names') <> '' AS "waits!""#
+    );
+    run!(pool, "waits_for_standby", query.fetch_one)
 }
 
 fn held_back(held: &BTreeMap<Status, i64>) -> HeldBack {

@@ -14,7 +14,8 @@ impl OwnerSession {
     pub async fn open(admin_url: &str) -> Result<Self, SchemaError> {
         let mut session = Self(administrator(admin_url).await.map_err(|error| StoreError::never_sent(ACT, error))?);
         session.execute("SET ROLE waybill_owner; SET timezone = 'UTC'; BEGIN ISOLATION LEVEL READ COMMITTED").await?;
-        installation::read(&mut session.0).await?;
+        let schema = installation::read(&mut session.0).await?.schema;
+        installation::admit(&mut session.0, schema).await?;
         Ok(session)
     }
 

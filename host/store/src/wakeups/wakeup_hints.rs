@@ -35,7 +35,12 @@ pub async fn send_hint(pool: &Pool, channel: &str, payload: &str) -> Result<(), 
 }
 
 /// Listens on a connection of its own, which reconnects by itself.
-pub struct WakeupHints(PgListener);
+pub struct WakeupHints {
+    pool: Pool,
+    channel: &'static str,
+    /// `None` after the connection was lost.
+    listener: Option<PgListener>,
+}
 
 /// One hint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,18 +60,29 @@ pub async fn listen_outbox(pool: &Pool) -> Result<WakeupHints, StoreError> {
     listen(pool, DISPATCHER_HINTS).await
 }
 
-async fn listen(pool: &Pool, channel: &str) -> Result<WakeupHints, StoreError> {
+async fn listen(pool: &Pool, channel: &'static str) -> Result<WakeupHints, StoreError> {
+    Ok(WakeupHints { pool: pool.clone(), channel, listener: Some(connect(pool, channel).await?) })
+}
+
+async fn connect(pool: &Pool, channel: &str) -> Result<PgListener, StoreError> {
     const ACT: &str = "listen_wakeups";
     let mut listener = pool.listener().await.map_err(|error| StoreError::never_sent(ACT, error))?;
     listener.listen(channel).await.map_err(|error| StoreError::sort(ACT, error))?;
-    Ok(WakeupHints(listener))
+    Ok(listener)
 }
 
 impl WakeupHints {
     /// Waits for a hint. May be dropped and called again.
     pub async fn wait(&mut self) -> Result<WakeupHint, StoreError> {
-        let notification = self.0.try_recv().await.map_err(|error| StoreError::sort("wait_for_hint", error))?;
-        let destination = notification.and_then(|notification| notification.payload().parse().ok());
-        Ok(destination.map_or(WakeupHint::Missed, WakeupHint::For))
+        if let Some(listener) = &mut self.listener {
+            let received = listener.try_recv().await;
+            if let Ok(Some(notification)) = &received {
+                return Ok(notification.payload().parse().map_or(WakeupHint::Missed, WakeupHint::For));
+            }
+            self.listener = None;
+            received.map_err(|error| StoreError::sort("wait_for_hint", error))?;
+        }
+        self.listener = Some(connect(&self.pool, self.channel).await?);
+        Ok(WakeupHint::Missed)
     }
 }

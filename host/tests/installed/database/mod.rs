@@ -6,3 +6,5 @@ mod released;
 mod restores;
 mod retention;
 mod setups;
+mod switchovers;
+mod upgrades;

@@ -63,8 +63,17 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
     let logins = installation.read("logins")?;
     assert!(logins == installation.read("first")? && logins.lines().count() == 7);
     assert!(logins.lines().all(|line| !server.log().contains(line.split_once('=').unwrap().1)));
+    assert!(server.log().contains("GRANT waybill_owner TO boss") && !server.log().contains("TO CURRENT_USER"));
+    // This password has what a literal must escape.
+    let plain = r#"export WAYBILL_PASSWORD_API="o'k\ay"; echo $DB >admin"#;
+    installation.ok(&format!(
+        "{plain}; WAYBILL_ADMIN_URL_FILE=admin waybill migrate --passwords-from-env --plain-passwords
+         WAYBILL_DATABASE_URL=postgres://localhost:{port}/ours waybill token create rosa --role reader --all-tenants"
+    ));
+    assert!(server.log().contains(r"ALTER ROLE waybill_api PASSWORD E'o''k\\ay'"));
     installation.ok(". ./logins; umask 077; echo \"*:*:*:waybill_reader:$WAYBILL_PASSWORD_READER\" >.pgpass");
     let url = |host: &str, parameters: &str| format!("'postgres://{host}:{port}/ours?{parameters}'");
+    let one_is_down = format!("127.0.0.1:{},localhost", free_port()?);
     for (host, parameters, connects) in [
         ("localhost", "sslmode=require&connect_timeout=9", true),
         ("localhost", "sslmode=require&sslrootcert=wrong", false),
@@ -74,6 +83,9 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
         ("localhost", "sslmode=verify-full&sslrootcert=ca", true),
         ("localhost", "sslmode=verify-full&sslrootcert=wrong", false),
         ("localhost", "sslmode=verify-full&sslrootcert=missing", false),
+        ("localhost", "sslmode=require&sslrootcert=ca&channel_binding=require", true),
+        ("localhost", "sslmode=require&sslrootcert=wrong&channel_binding=require", false),
+        (one_is_down.as_str(), "target_session_attrs=read-write", true),
     ] {
         let url = url(host, parameters);
         assert_eq!(
@@ -88,6 +100,12 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
             .run(&format!("SSL_CERT_FILE=ca WAYBILL_DATABASE_URL={url} waybill tenant list"))
             .says((!connects).into(), if connects { &[] } else { &["sslrootcert"] });
     }
+    // A query's login is bound to its channel, so it needs no authority, but it needs TLS.
+    let bound = |url: &str| format!("rm -rf partners; DB={url} waybill partner add acme --to out {ROWS}");
+    installation.ok(&bound(&url("localhost", "sslmode=require&channel_binding=require&user=waybill_reader")));
+    installation
+        .run(&bound(&url("localhost", "sslmode=disable&channel_binding=require&user=waybill_reader")))
+        .says(4, &["`channel_binding`"]);
     let list = |parameters: &str| format!("WAYBILL_DATABASE_URL={} waybill tenant list", url("localhost", parameters));
     installation.ok(&format!("SSL_CERT_FILE=ca {}", list("sslrootcert=system")));
     installation.run(&list("sslrootcert=system")).says(1, &["sslrootcert"]);
@@ -95,7 +113,8 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
         ("channel_binding", "require"),
         ("sslpassword", "hush"),
         ("sslmod", "hush"),
-        ("host", "hush,b"),
+        ("port", "1,hush"),
+        ("target_session_attrs", "standby"),
         ("sslrootcert", "ca"),
     ] {
         assert!(

@@ -46,6 +46,7 @@ async fn built_and_finished_files_are_compressed_signed_and_encrypted() -> anyho
         .says(0, &["signed by"]);
     acme.create("b --file file");
     acme.completes(2).await?;
+    acme.until("waybill doctor", "signs_finished_files\n  acme of ").await?;
     for (name, content) in [("/a.csv", CSV), ("/b.csv", "finished\n")] {
         std::fs::write(acme.path("got"), acme.server.read(name).unwrap())?;
         let opened = gpg(&acme, "grep -q 'BEGIN PGP MESSAGE' got; gpg -d got | gunzip");

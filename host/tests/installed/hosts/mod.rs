@@ -1,6 +1,8 @@
 //! Running hosts: which bundles they serve, how several share a database, and how they end.
 
 mod bundles;
+mod configuration;
 mod differing_hosts;
 mod many_hosts;
+mod nats_account;
 mod private_servers;

@@ -91,7 +91,7 @@ async fn api_02_every_route_against_every_role_and_another_tenant() -> anyhow::R
     Ok(())
 }
 
-fn valid_body(operation: &Value, job: &str, destination: &str) -> Value {
+pub(super) fn valid_body(operation: &Value, job: &str, destination: &str) -> Value {
     let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
     let last = if operation["operationId"] == "schedule.resume" { json!("2026-01-01T00:00:00Z") } else { json!(1) };
     let values = json!({ "last": last, "search": "key:none", "job": job, "destination": destination, "reason": "r", "evidence": "e", "outcome": "completed", "to": "completed", "times": 0 });
@@ -140,6 +140,9 @@ async fn tokens_end_are_never_stored_and_what_they_ask_is_in_the_audit() -> anyh
     let through_proxy = [&new_key(), "X-Forwarded-For: 198.51.100.1, 192.0.2.7"];
     shop.send("POST", &format!("/v1/jobs/{job}/cancellations"), r#"{"reason":"not mine"}"#, &through_proxy)
         .is(403, &["role operator"]);
+    for entry in ["192.0.2.8:4711", "[2001:db8::1]:4711", "[2001:db8::2]"] {
+        shop.send("GET", "/v1/tokens", "", &[&format!("X-Forwarded-For: {entry}")]).is(403, &[]);
+    }
     shop.get("/metrics").is(403, &[]);
     api_host.ok(&format!("waybill job cancel {job} --reason twice"));
     api_host.run(&format!("waybill token revoke {}", shop.token)).says(2, &[]);
@@ -154,6 +157,9 @@ async fn tokens_end_are_never_stored_and_what_they_ask_is_in_the_audit() -> anyh
         &format!("job.create {job}: Done\n    by shop from 127.0.0.1, token {}", made.at("/id")),
         &format!("job.cancel {job}: Forbidden\n    by shop from 192.0.2.7, token {}\n    reason: not mine", made.at("/id")),
         &format!("job.cancel {job}: CanceledWhileQueued\n    by rosa from local socket, login waybill_api\n    reason: twice"),
+        "by shop from 192.0.2.8, token",
+        "by shop from 2001:db8::1, token",
+        "by shop from 2001:db8::2, token",
         "job.create none: Unauthenticated\n    by shop",
     ]);
     assert!(!(api_host.ok("pg_dump $DB").stdout + &api_host.host.log()).contains(&shop.token));

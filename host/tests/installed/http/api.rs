@@ -152,6 +152,8 @@ async fn events_resume_without_a_gap_although_an_earlier_one_commits_later() -> 
     stream.logs(&api_host.admin.queued()).await?;
     let seen = stream.log();
     assert!(!seen.contains(&slow));
+    let lines = |start: &str| seen.lines().filter(|line| line.starts_with(start)).count();
+    assert_eq!((lines("id: "), lines("event: stream.position")), (lines("data: {"), 1), "{seen}");
     drop((stream, disk));
     cancel.wait();
 

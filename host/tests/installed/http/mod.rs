@@ -3,8 +3,13 @@
 mod access;
 mod api;
 mod approvals;
+mod clients;
 mod command_line;
 pub mod console;
 mod kept_files;
+mod least_access;
 mod monitoring;
+mod nginx;
+mod sign_in;
+mod traces;
 mod uploads;

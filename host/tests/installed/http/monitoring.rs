@@ -73,6 +73,11 @@ async fn ops_03_what_needs_a_person_reaches_webhooks_metrics_and_doctor_beside_a
     {
         assert!(guide.contains(&documented), "{documented} is not in the guide");
     }
+    // No rule or panel mixes two installations.
+    let groupings = all(r"\b(?:max|sum|group|on) ?((?:by )?\([^)]*)", &alerts);
+    assert!(groupings.iter().all(|labels| labels.contains("(job, namespace")), "{groupings:?}");
+    let selectors = all(r"waybill_\w+(\{[^}]*|.)", &dashboard["panels"].to_string());
+    assert!(selectors.iter().all(|labels| labels.contains("$job") && labels.contains("$namespace")), "{selectors:?}");
     let rules: Vec<_> = dashboard["panels"]
         .as_array()
         .unwrap()

@@ -122,8 +122,9 @@ async fn requests() -> anyhow::Result<()> {
     refused(&api_host, "waybill destination standing-order acme --times 11 --reason more", 2, "11 is not in 0..=10");
     refused(&api_host, "waybill outbox replay --channel broker --limit 501 --reason more", 2, "from 1 to 500");
 
-    let open = |request: &str, headers: &str| {
-        let mut line = TcpStream::connect(url.trim_start_matches("http://")).unwrap();
+    let connect = || TcpStream::connect(url.trim_start_matches("http://")).unwrap();
+    let open = |token: &str, (request, headers): (&str, &str)| {
+        let mut line = connect();
         write!(
             line,
             "{request} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n{headers}{}\r\n\r\n",
@@ -132,22 +133,42 @@ async fn requests() -> anyhow::Result<()> {
         .unwrap();
         line
     };
-    let status = |mut line: &TcpStream, seconds| {
+    let status = |mut line: &TcpStream| {
         let mut start = [0; 12];
-        line.set_read_timeout(Some(Duration::from_secs(seconds))).and_then(|()| line.read_exact(&mut start)).ok()?;
+        line.set_read_timeout(Some(Duration::from_secs(30))).and_then(|()| line.read_exact(&mut start)).ok()?;
         String::from_utf8_lossy(&start[9..]).parse::<u16>().ok()
     };
-    for (most, request, headers, admitted, beyond) in [
-        (512, "GET /livez", "", 200, None),
-        (32, "POST /v1/files?destination=acme", "Content-Length: 9\r\nExpect: 100-continue\r\n", 100, Some(429)),
-        (128, "GET /v1/events", "Accept: text/event-stream\r\n", 200, Some(429)),
-    ] {
-        let _held: Vec<_> = (0..most)
-            .map(|_| open(request, headers))
-            .inspect(|line| assert_eq!(status(line, 30), Some(admitted), "{request}"))
-            .collect();
-        assert_eq!(status(&open(request, headers), beyond.map_or(1, |_| 30)), beyond, "{request}");
+    let mut held = Vec::new();
+    let mut takes = |token: &str, request: (&str, &str), admitted: u16, share: usize| {
+        for _ in 0..share {
+            let line = open(token, request);
+            assert_eq!(status(&line), Some(admitted), "{request:?}");
+            held.push(line);
+        }
+        assert_eq!(status(&open(token, request)), Some(429), "{request:?} after {share}");
+    };
+    // Each name gets half of what the others have left.
+    let tokens: Vec<_> = (0..9).map(|name| api_host.client(&format!("t{name} --role creator")).token).collect();
+    let unsent_body = "Content-Length: 9\r\nExpect: 100-continue\r\n";
+    for (token, share) in tokens.iter().zip([16, 8, 4, 2, 1, 1, 0]) {
+        takes(token, ("POST /v1/files?destination=acme", unsent_body), 100, share);
     }
+    for (token, share) in tokens.iter().zip([64, 32, 16, 8, 4, 2, 1, 1, 0]) {
+        takes(token, ("GET /v1/events", "Accept: text/event-stream\r\n"), 200, share);
+    }
+    takes(token, ("POST /v1/jobs", unsent_body), 100, (256 - 32) / 2);
+
+    // Idle connections give way, beginning with the oldest. The first upload is older still, and goes on.
+    let idle: Vec<_> = (0..512).map(|_| connect()).collect();
+    for request in ["GET /livez", "GET /readyz", "GET /v1/jobs"] {
+        assert_eq!(status(&open(&tokens[8], (request, ""))), Some(200), "{request}");
+    }
+    let (mut oldest, mut upload) = (&idle[0], &held[0]);
+    oldest.set_nonblocking(true)?;
+    assert_eq!(oldest.read(&mut [0])?, 0);
+    upload.read_exact(&mut [0; " Continue\r\n\r\n".len()])?;
+    upload.write_all(b"123456789")?;
+    assert_eq!(status(upload), Some(201));
     Ok(())
 }
 

@@ -4,6 +4,7 @@ mod api;
 mod chaos;
 mod checker;
 mod history;
+mod kubernetes;
 mod lane;
 mod matrix;
 mod mutants;

@@ -17,7 +17,7 @@ use super::message::Message;
 use super::settings::{ChannelKind, Notify};
 use crate::client::http_client;
 use crate::links::ConsoleAddress;
-use crate::settings::{SettingError, protected_url, secret};
+use crate::settings::{SettingError, protected_url, secret, secret_source};
 use crate::webhooks::post;
 
 /// The events that become messages.
@@ -44,20 +44,12 @@ impl Channel {
         let table = format!("[[notify]] {}:", settings.name);
         let read_secret = || secret(&table, settings.secret_file.as_deref(), settings.secret_env.as_deref());
         let chat = |document| {
-            if settings.smtp_url.is_some()
-                || settings.from.is_some()
-                || !settings.to.is_empty()
-                || settings.ca_file.is_some()
-            {
-                return Err(SettingError(format!(
-                    "{table} smtp_url, from, to and ca_file are only for kind = \"mail\""
-                )));
-            }
+            check_chat(settings, &table)?;
             let url = protected_url(
                 &format!("{table} its secret is the address of an incoming webhook, which"),
                 &read_secret()?,
             )?;
-            Ok(Receiver::Chat { client: http_client(ANSWER_WITHIN_SECONDS)?, url, document })
+            Ok(Receiver::Chat { client: http_client(&url, ANSWER_WITHIN_SECONDS)?, url, document })
         };
         let receiver = match settings.kind {
             ChannelKind::Mail => Receiver::Mail(Box::new(Mailer::new(settings, &table, read_secret)?)),
@@ -65,6 +57,18 @@ impl Channel {
             ChannelKind::Teams => chat(chat::teams)?,
         };
         Ok(Self { name: settings.name.clone(), console, receiver })
+    }
+
+    /// All faults of the settings that can be found without reading a file or a variable.
+    pub(crate) fn faults(settings: &Notify) -> Vec<SettingError> {
+        let table = format!("[[notify]] {}:", settings.name);
+        let (mut faults, needs_secret) = match settings.kind {
+            ChannelKind::Mail => (Mailer::faults(settings, &table), Mailer::logs_in(settings)),
+            ChannelKind::Slack | ChannelKind::Teams => (Vec::from_iter(check_chat(settings, &table).err()), true),
+        };
+        let source = secret_source(&table, settings.secret_file.as_deref(), settings.secret_env.as_deref());
+        faults.extend(source.err().filter(|_| needs_secret));
+        faults
     }
 
     /// Sends a test message at once, without the outbox. The error says why it was not accepted.
@@ -106,6 +110,13 @@ impl Channel {
             Receiver::Chat { client, url, document } => post(client.post(url.clone()).json(&document(message))).await,
         }
     }
+}
+
+fn check_chat(settings: &Notify, table: &str) -> Result<(), SettingError> {
+    if settings.smtp_url.is_some() || settings.from.is_some() || !settings.to.is_empty() || settings.ca_file.is_some() {
+        return Err(SettingError(format!("{table} smtp_url, from, to and ca_file are only for kind = \"mail\"")));
+    }
+    Ok(())
 }
 
 struct Sender {

@@ -32,33 +32,14 @@ impl Mailer {
         table: &str,
         password: impl FnOnce() -> Result<String, SettingError>,
     ) -> Result<Self, SettingError> {
-        let wrong = |why: &str| SettingError(format!("{table} {why}"));
-        let mailbox = |text: &String| {
-            text.trim()
-                .parse::<Mailbox>()
-                .map_err(|_| wrong(&format!("{text:?} is not one mail address, such as ops@example.com")))
-        };
-        let from = mailbox(settings.from.as_ref().ok_or_else(|| wrong("mail needs `from`, the sender's address"))?)?;
-        let to = settings.to.iter().map(mailbox).collect::<Result<Vec<_>, _>>()?;
-        if to.is_empty() {
-            return Err(wrong("mail needs `to`, a list of addresses"));
-        }
-
-        let url = settings.smtp_url.as_deref().and_then(|url| Url::parse(url).ok());
-        let url = url.filter(|url| ["smtp", "smtps"].contains(&url.scheme()) && url.has_host());
-        let url = url.ok_or_else(|| wrong("mail needs `smtp_url`, such as smtp://user@mail.example.com:587"))?;
+        let wrong = |why: String| SettingError(format!("{table} {why}"));
+        let (from, to) = (sender(settings).map_err(wrong)?, recipients(settings).map_err(wrong)?);
+        let url = server(settings).map_err(wrong)?;
         let (host, has_login) =
             (url.host_str().unwrap_or_default().trim_matches(['[', ']']), !url.username().is_empty());
-        if url.password().is_some() {
-            return Err(wrong("smtp_url has a password in it; move the password to secret_file or secret_env"));
-        }
-        if !has_login && (settings.secret_file.is_some() || settings.secret_env.is_some()) {
-            return Err(wrong("there is a password, but smtp_url has no user; write it as smtp://user@host"));
-        }
-        let tls_parameters = || tls_parameters(host, settings).map_err(|why| wrong(&why));
+        let tls_parameters = || tls_parameters(host, settings).map_err(wrong);
         let (tls, usual_port) = match (url.scheme(), settings.unencrypted) {
-            ("smtp", true) if !has_login => (Tls::None, 25),
-            (_, true) => return Err(wrong("`unencrypted` is only for an smtp:// server without a login")),
+            (_, true) => (Tls::None, 25),
             ("smtp", false) => (Tls::Required(tls_parameters()?), 587),
             (_, false) => (Tls::Wrapper(tls_parameters()?), 465),
         };
@@ -71,6 +52,16 @@ impl Mailer {
             transport = transport.credentials(Credentials::new(user, password()?));
         }
         Ok(Self { transport: transport.build(), from, to })
+    }
+
+    /// The faults that `new` finds before it reads the password or `ca_file`.
+    pub fn faults(settings: &Notify, table: &str) -> Vec<SettingError> {
+        let faults = [sender(settings).err(), recipients(settings).err(), server(settings).err()];
+        faults.into_iter().flatten().map(|why| SettingError(format!("{table} {why}"))).collect()
+    }
+
+    pub fn logs_in(settings: &Notify) -> bool {
+        server(settings).is_ok_and(|url| !url.username().is_empty())
     }
 
     pub async fn send(&self, id: Uuid, message: &Message) -> Emission {
@@ -106,6 +97,39 @@ impl Mailer {
             .header(ContentType::TEXT_PLAIN)
             .body(paragraphs.collect::<Vec<_>>().join("\n"))
     }
+}
+
+fn mailbox(text: &str) -> Result<Mailbox, String> {
+    text.trim().parse().map_err(|_| format!("{text:?} is not one mail address, such as ops@example.com"))
+}
+
+fn sender(settings: &Notify) -> Result<Mailbox, String> {
+    mailbox(settings.from.as_deref().ok_or("mail needs `from`, the sender's address")?)
+}
+
+fn recipients(settings: &Notify) -> Result<Vec<Mailbox>, String> {
+    if settings.to.is_empty() {
+        return Err("mail needs `to`, a list of addresses".to_owned());
+    }
+    settings.to.iter().map(|text| mailbox(text)).collect()
+}
+
+/// The server's address, if it fits the other settings.
+fn server(settings: &Notify) -> Result<Url, String> {
+    let url = settings.smtp_url.as_deref().and_then(|url| Url::parse(url).ok());
+    let url = url.filter(|url| ["smtp", "smtps"].contains(&url.scheme()) && url.has_host());
+    let url = url.ok_or("mail needs `smtp_url`, such as smtp://user@mail.example.com:587")?;
+    let has_login = !url.username().is_empty();
+    if url.password().is_some() {
+        return Err("smtp_url has a password in it; move the password to secret_file or secret_env".to_owned());
+    }
+    if !has_login && (settings.secret_file.is_some() || settings.secret_env.is_some()) {
+        return Err("there is a password, but smtp_url has no user; write it as smtp://user@host".to_owned());
+    }
+    if settings.unencrypted && (has_login || url.scheme() != "smtp") {
+        return Err("`unencrypted` is only for an smtp:// server without a login".to_owned());
+    }
+    Ok(url)
 }
 
 fn tls_parameters(host: &str, settings: &Notify) -> Result<TlsParameters, String> {

@@ -30,7 +30,7 @@ pub struct Notify {
     /// Whether mail goes to an `smtp://` server without TLS, such as a relay on this machine. No login is possible then.
     #[serde(default)]
     pub unencrypted: bool,
-    /// Whether the channel gets new messages. Set it to false and restart a host before you remove the channel.
+    /// Whether the channel gets new messages. Set it to false and reload the hosts before you remove the channel.
     #[serde(default = "yes")]
     pub enabled: bool,
 }

@@ -176,6 +176,11 @@ impl Draft {
         let is_numbered = self.file_name_within(extent).contains("{serial");
         let serial =
             if is_numbered { "# Files are numbered, and sent one at a time.\nserial = { first = 1 }\n" } else { "" };
+        let files = if self.file.takes_finished_files() {
+            ""
+        } else {
+            "# Only what the query returns is sent. No job can bring a finished file.\nfiles = false\n"
+        };
         let keeping = self.keeping.rules(!self.file.has_query());
         let schedule = self.schedule.entries().filter(|_| extent == Extent::Whole);
         let schedule = schedule.map(|entries| format!("\n[[destination.schedule]]\n{}\n", lines(entries)));
@@ -183,7 +188,7 @@ impl Draft {
         format!(
             "# Where the files go, and where their rows come from. The ids never change; secrets are only named here.\n\n\
              [[destination]]\n{}\n\n{}\
-             [destination.rules]\n# A job with any other parameter is rejected.\nscope = {}\n{serial}{keeping}{schedule}",
+             [destination.rules]\n# A job with any other parameter is rejected.\nscope = {}\n{files}{serial}{keeping}{schedule}",
             lines(entry),
             query.unwrap_or_default(),
             Value::from(Vec::from_iter(self.parameters()))

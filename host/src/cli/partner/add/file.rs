@@ -25,6 +25,11 @@ pub(super) struct FileOptions {
     /// With `file`, there is no query, and each job brings a finished file.
     #[arg(long, value_parser = FORMATS.map(|(name, _)| name), hide_possible_values = true)]
     format: Option<String>,
+    /// Also take finished files, although there is a query.
+    ///
+    /// Whoever may create a job can then have a file of their choice delivered, and signed if the destination signs.
+    #[arg(long, conflicts_with = "row_key")]
+    finished_files: bool,
     /// The file's name, with {key}, {date}, {time} or {serial} in it.
     ///
     /// {key} is the delivery key. {date:%d%m%y} has its own format, and {serial:6} has six digits. {date-1} is
@@ -47,6 +52,10 @@ impl FileOptions {
 
     pub fn has_query(&self) -> bool {
         self.format() != "file"
+    }
+
+    pub fn takes_finished_files(&self) -> bool {
+        self.finished_files || !self.has_query()
     }
 
     pub fn option(&self, name: &str) -> Option<&str> {

@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# `make chart-check`: lints the Helm chart, and holds what it renders against the schemas of Kubernetes.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+chart=deploy/helm/waybill
+rendered=$(mktemp --suffix .yaml)
+trap 'rm -f "$rendered"' EXIT
+for values in "$chart"/ci/*-values.yaml; do
+    target/tools/helm/helm lint --strict --quiet "$chart" --values "$values"
+    target/tools/helm/helm template waybill "$chart" --values "$values" >"$rendered"
+    target/tools/python/bin/kubernetes-validate --strict --quiet "$rendered"
+done
+
+version=$(sed -n 's/^version = //p' Cargo.toml)
+grep -qxF "appVersion: $version" "$chart/Chart.yaml" || {
+    echo "chart-check: set version and appVersion in $chart/Chart.yaml to $version, as in Cargo.toml" >&2
+    exit 1
+}

@@ -1,0 +1,124 @@
+//! `waybill config check`: finds the faults of a configuration and its bundles, without starting anything.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use serde::Serialize;
+use waybill_operations::words::counted;
+use waybill_service::check::{self, CheckedBundle};
+use waybill_service::config::Config;
+use waybill_store::hosts::HostRole;
+
+use super::plugin::Compiled;
+use crate::cli::arguments::{duration, word};
+use crate::cli::output::{Ended, Output};
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum ConfigCommand {
+    /// Check the configuration and all bundles, and list their faults. Needs no database, and connects to nothing.
+    ///
+    /// No secret is needed unless you pass --secrets, so the command can run in CI.
+    #[command(after_help = "Example:\n  waybill config check --config waybill.toml --partners partners\n\n\
+Exit code 0: no fault was found; 4: there are faults; 1: the check itself failed.")]
+    Check(Check),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Check {
+    /// The directory of the bundles, in place of the one that the configuration names.
+    #[arg(long, value_name = "DIR")]
+    partners: Option<PathBuf>,
+    /// Check only the configuration.
+    #[arg(long, conflicts_with = "partners")]
+    no_bundles: bool,
+    /// Also read the secrets and certificates that the configuration names, as a reload does.
+    #[arg(long)]
+    secrets: bool,
+    /// The host's roles, as for `serve`. They decide which secrets it needs.
+    #[arg(long, env = "WAYBILL_ROLES", value_delimiter = ',', value_parser = word::<HostRole>)]
+    roles: Vec<HostRole>,
+    #[command(flatten)]
+    compiled: Compiled,
+}
+
+#[derive(Serialize)]
+struct Report {
+    valid: bool,
+    /// Null if only the defaults and the variables were checked.
+    file: Option<String>,
+    secrets_checked: bool,
+    /// Those of the configuration. Each bundle has its own.
+    faults: Vec<String>,
+    /// Null if they were not checked.
+    bundles: Option<Vec<CheckedBundle>>,
+}
+
+impl ConfigCommand {
+    pub async fn run(self, file: Option<&Path>, output: Output) -> anyhow::Result<Ended> {
+        let Self::Check(Check { partners, no_bundles, secrets, roles, compiled }) = self;
+        let (config, mut faults) = Config::load_with_faults(file);
+        let mut bundles = None;
+        if let Some(mut config) = config {
+            if !roles.is_empty() {
+                config.host.roles = roles;
+            }
+            faults.extend(check::host_faults(&config, secrets));
+            faults.extend(retention_faults(&config));
+            if !no_bundles {
+                let partners = partners.as_deref().unwrap_or(&config.directories.partners);
+                match std::fs::read_dir(partners) {
+                    Ok(_) => bundles = Some(check_bundles(partners, &config, compiled).await?),
+                    Err(error) => faults.push(format!(
+                        "the partners directory {} cannot be read ({error}); name it with --partners, or pass --no-bundles",
+                        partners.display()
+                    )),
+                }
+            }
+        }
+        let valid = faults.is_empty() && bundles.iter().flatten().all(|bundle| bundle.faults.is_empty());
+        let file = file.map(|file| file.display().to_string());
+        let report = Report { valid, file, secrets_checked: secrets, faults, bundles };
+        output.answer(&report, || report.text())?;
+        Ok(if valid { Ended::Done } else { Ended::Refused })
+    }
+}
+
+async fn check_bundles(partners: &Path, config: &Config, compiled: Compiled) -> anyhow::Result<Vec<CheckedBundle>> {
+    let (directory, _scratch) = if let Some(directory) = compiled.directory() {
+        (directory, None)
+    } else {
+        let scratch = tempfile::tempdir().context("there is no place for compiled plugins; name one with --cache")?;
+        (scratch.path().join("compiled"), Some(scratch))
+    };
+    Ok(Box::pin(check::bundles(partners, &config.plugins.limits, directory)).await?)
+}
+
+/// What `waybill purge` would refuse.
+fn retention_faults(config: &Config) -> Vec<String> {
+    let policy = &config.retention;
+    [("history", &policy.history), ("events", &policy.events), ("idempotency_keys", &policy.idempotency_keys)]
+        .into_iter()
+        .filter_map(|(key, text)| Some(format!("[retention] {key}: {}", duration(text.as_deref()?).err()?)))
+        .collect()
+}
+
+impl Report {
+    fn text(&self) -> String {
+        let mut lines: Vec<_> = self.faults.iter().map(|fault| format!("fault: {fault}")).collect();
+        let mut count = self.faults.len();
+        for CheckedBundle { bundle, faults, warnings } in self.bundles.iter().flatten() {
+            lines.extend(faults.iter().map(|fault| format!("fault: bundle {bundle}: {fault}")));
+            lines.extend(warnings.iter().map(|warning| format!("warning: bundle {bundle}: {warning}")));
+            count += faults.len();
+        }
+        let found = if count == 0 { "no fault".to_owned() } else { counted(count as u64, "fault") };
+        let file = self.file.as_deref().unwrap_or("the default configuration (name a file with --config)");
+        let bundles = self.bundles.as_ref().map_or_else(
+            || ". The bundles were not checked".to_owned(),
+            |bundles| format!(" and {}", counted(bundles.len() as u64, "bundle")),
+        );
+        let secrets = if self.secrets_checked { "" } else { " Secrets were not checked; --secrets does that." };
+        lines.push(format!("Found {found} in {file}{bundles}.{secrets}"));
+        lines.join("\n")
+    }
+}

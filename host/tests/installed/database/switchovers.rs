@@ -1,0 +1,105 @@
+//! A primary with a standby: a switchover that loses nothing is an ordinary event, and a failover that loses commits is not.
+
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{ApiHost, SftpPartner, wait};
+
+/// What the installation guide says to run once.
+const TRUST_THE_STANDBY: &str =
+    "waybill database accept --all --standing --fences-intact --lost 'nothing: the standby is synchronous'";
+const LISTENERS: &str =
+    "psql $DB -Atc \"SELECT count(*) || ' listen' FROM pg_stat_activity WHERE query LIKE 'LISTEN %'\"";
+/// Gives the worker's login a new password, as an agent does, and ends the sessions that have used the old one. It also
+/// ends those that queries have kept.
+const ROTATE: &str = "echo \"it's new\" >new; mv new worker
+    waybill migrate --admin-url $DB --passwords-from-env
+    psql $DB -c \"SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity
+                  WHERE usename = 'waybill_worker' OR application_name = 'waybill-source'\"";
+
+/// The keys of the jobs that have ended after this cursor.
+fn ended_after(api_host: &ApiHost, cursor: &str) -> Vec<String> {
+    let reply = api_host.admin.get(&format!("/v1/events?cursor={cursor}")).is(200, &[]);
+    let ended = reply.json["items"].as_array().unwrap().iter().filter(|event| event["type"] == "job.ended");
+    ended.map(|event| event["data"]["delivery_key"].as_str().unwrap().to_owned()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_host_goes_on_through_a_switchover_and_a_new_password_and_is_held_after_a_loss() -> anyhow::Result<()> {
+    let (acme, pair) = Box::pin(SftpPartner::with_standby(&[KEEPS])).await?;
+    acme.ok(TRUST_THE_STANDBY).omits(&["waits for no standby"]);
+    // Without `target_session_attrs`, Waybill still takes only the primary. The query asks for a standby.
+    let plain = pair.url("acme").replace("?target_session_attrs=read-write", "");
+    acme.ok(&format!(
+        "echo '{plain}' >url; echo '{plain}?target_session_attrs=prefer-standby' >rows; echo old >worker"
+    ));
+    acme.edit(
+        "partners/acme/destinations.toml",
+        "url_env = \"DB\"",
+        &format!("url_file = '{}'", acme.path("rows").display()),
+    );
+    acme.set_query("SELECT pg_is_in_recovery()::text AS standby");
+    let files = "export WAYBILL_DATABASE_URL_FILE=url WAYBILL_PASSWORD_WORKER_FILE=worker; unset WAYBILL_DATABASE_URL";
+    acme.ok(&format!("{files}; waybill migrate --admin-url $DB --passwords-from-env"));
+    pair.require_passwords(&["waybill_worker"]).await?;
+    let admin = waybill_tests::api_host::listen(&acme, "waybill.toml", "")?;
+    let host = acme.start(&format!("{files}; exec waybill serve"))?;
+    host.logs("the bundle is served").await?;
+    let api_host = ApiHost { host, admin, acme };
+    api_host.delivered("before").await?;
+    assert_eq!(api_host.server.read("/before.csv").unwrap(), b"standby\r\ntrue\r\n");
+    let cursor = api_host.admin.get("/v1/events").at("/next");
+
+    // One job has uploaded its file, and has its publish fence still to write.
+    let upload = api_host.hold_close(".part");
+    let during = api_host.create("during");
+    upload.reached().await?;
+    let pair = Box::pin(pair.switch_over()).await?;
+    upload.open();
+    api_host.becomes(&during, "Completed").await?;
+    api_host.until(LISTENERS, "2 listen").await?;
+    api_host.ok(&format!("{files}; {ROTATE}"));
+    api_host.delivered("after").await?;
+    api_host.until(LISTENERS, "2 listen").await?;
+    api_host.run("WAYBILL_PASSWORD_WORKER=old waybill serve --roles worker").says(1, &["password authentication"]);
+    assert_eq!(api_host.server.read("/after.csv").unwrap(), b"standby\r\ntrue\r\n");
+    assert_eq!(ended_after(&api_host, &cursor), ["during", "after"]);
+    wait::until("a standby without the host", async || Ok(pair.logins_at_standby().await?.is_empty().then_some(())))
+        .await?;
+    api_host.run("waybill database show").says(0, &["timeline   2", "held back  no jobs"]);
+
+    // The standby misses a delivery. Whatever was accepted in advance, the host's witness shows that.
+    pair.cut_off_standby().await?;
+    api_host.run(TRUST_THE_STANDBY).says(0, &["waits for no standby"]);
+    api_host.delivered("lost").await?;
+    assert!(api_host.server.collect("/lost.csv"));
+    let _primary = Box::pin(pair.fail_over()).await?;
+    api_host.until("waybill database show", "new jobs wait too").await?;
+    let again = api_host.create("lost");
+    api_host.host.logs("history_known=false").await?;
+    api_host.explain(&again).says(0, &["may have been delivered"]);
+    assert_eq!(["before", "during", "after", "lost"].map(|key| api_host.publishes(key)), [1; 4]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn after_a_failover_only_a_reader_that_has_seen_lost_events_loses_its_place() -> anyhow::Result<()> {
+    let (acme, pair) = Box::pin(SftpPartner::with_standby(&[KEEPS])).await?;
+    acme.ok(TRUST_THE_STANDBY);
+    let api_host = ApiHost::of(acme, "").await?;
+    api_host.delivered("first").await?;
+    let behind = api_host.admin.get("/v1/events").at("/next");
+    pair.cut_off_standby().await?;
+    // This job is never published, so no witness knows of it.
+    api_host.admin.queued();
+    let ahead = api_host.admin.get("/v1/events").at("/next");
+    assert_ne!(ahead, behind);
+
+    let _primary = Box::pin(pair.fail_over()).await?;
+    api_host.delivered("second").await?;
+    let events =
+        format!("curl -s -H 'Authorization: Bearer {}' {}/v1/events", api_host.admin.token, api_host.admin.url);
+    api_host.until(&events, "caught_up").await?;
+    // The stream has given that position again by now.
+    api_host.admin.get(&format!("/v1/events?cursor={ahead}")).is(409, &["CursorLost"]);
+    assert_eq!(ended_after(&api_host, &behind), ["second"]);
+    Ok(())
+}

@@ -1,0 +1,74 @@
+//! Sign-in with the claims that common providers document, and what a host says when it fails.
+
+use waybill_tests::api_host::listen;
+use waybill_tests::services::free_port;
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{Process, SftpPartner, repository};
+
+const RULES: &str = "access = [
+    { claim = 'realm_access.roles', value = 'desk', roles = ['operator'], tenants = ['*'] },
+    { claim = 'roles', value = 'Desk', roles = ['replacer'], tenants = ['*'] },
+    { claim = 'groups', value = 'desk', roles = ['creator'], tenants = ['*'] },
+    { claim = 'hd', value = 'example.com', roles = ['downloader'], tenants = ['*'] },
+    { claim = 'email', value = 'boss@example.com', roles = ['reconciler'], tenants = ['*'] },
+]";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_claims_of_common_providers_give_roles_and_a_refusal_says_what_came() -> anyhow::Result<()> {
+    let (acme, port) = (SftpPartner::new(&[KEEPS]).await?, free_port()?);
+    acme.ok("echo 'a secret+/' >secret");
+    let oidc = format!(
+        "public_url = 'URL'\n[http.oidc]\nissuer = 'http://127.0.0.1:{port}'\nclient_id = 'waybill'\nsecret_file = 'secret'\n{RULES}"
+    );
+    let (url, tools) =
+        (listen(&acme, "api.toml", &oidc)?.url, repository().join("target/tools/node").display().to_string());
+    let provider = acme.start(&format!("exec {tools}/node {tools}/provider.js {port} {url}/login/callback"))?;
+    provider.logs("ready").await?;
+    // The host is no proxy, so a sign-in would fail if requests to loopback obeyed this variable.
+    let serve = async || -> anyhow::Result<Process> {
+        let host = acme.start(&format!("HTTP_PROXY={url} exec waybill serve --roles api --config api.toml"))?;
+        host.logs("listening on").await?;
+        Ok(host)
+    };
+    let sign_in = |name: &str| {
+        acme.ok(&format!(
+            "rm -f jar; go() {{ curl -sL -b jar -c jar -o page -w '%{{url_effective}}' \"$@\"; }}
+             go -d prompt=consent $(go -d 'prompt=login&login={name}&password=x' $(go {url}/login)) >last; cat page"
+        ))
+    };
+    let roles = |name: &str| -> anyhow::Result<Vec<String>> {
+        sign_in(name);
+        let me = acme.ok(&format!("curl -sf -b jar {url}/v1/me")).stdout;
+        let mut roles: Vec<_> =
+            regex::Regex::new(r#""role":"(\w+)""#)?.captures_iter(&me).map(|found| found[1].to_owned()).collect();
+        roles.sort();
+        Ok(roles)
+    };
+
+    let host = serve().await?;
+    assert_eq!(roles("keycloak")?, ["operator"]);
+    assert_eq!(roles("entra")?, ["replacer"]);
+    assert_eq!(roles("okta")?, ["creator"]);
+    assert_eq!(roles("emptied")?, ["creator"]);
+    assert_eq!(roles("google")?, ["downloader", "reconciler"]);
+    let came = "hasgroups, iat, iss, nonce, roles, sub, xms_edov. It left out the groups";
+    sign_in("overage").says(0, &["No rule gives o@example.com a role", came, "Your claim roles has: Guest."]);
+    host.logs(came).await?;
+    assert!(!host.log().contains("Guest"));
+    sign_in("unverified").says(0, &["no verified email", "neither email_verified nor xms_edov is true"]);
+
+    acme.ok("echo >down");
+    sign_in("keycloak").says(0, &["did not confirm"]);
+    host.logs("401 Unauthorized; if the ID token has the claims that you need, set userinfo = false").await?;
+    host.stop();
+    acme.edit("api.toml", "client_id =", "userinfo = false\nclient_id =");
+    let host = serve().await?;
+    assert_eq!(roles("keycloak")?, ["operator"]);
+    host.stop();
+
+    acme.ok("echo expired >secret");
+    let host = serve().await?;
+    sign_in("keycloak").says(0, &["did not confirm"]);
+    host.logs("401 Unauthorized: invalid_client client authentication failed").await?;
+    Ok(())
+}
