@@ -7,7 +7,8 @@ use tokio::time::Instant;
 
 /// Long enough for a loaded machine; a test that needs it has failed.
 pub const BOUND: Duration = Duration::from_mins(1);
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const SHORTEST_PAUSE: Duration = Duration::from_millis(5);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// Looks until `look` finds something, and returns it. `what` ends the sentence "waited in vain for …".
 pub async fn until<T, Look>(what: &str, look: Look) -> anyhow::Result<T>
@@ -29,6 +30,7 @@ where
         if start.elapsed() > bound {
             bail!("waited in vain for {what} ({} s)", bound.as_secs());
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        // The pause grows with the wait, so that looking does not take the processor from what is awaited.
+        tokio::time::sleep((start.elapsed() / 8).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
     }
 }

@@ -51,10 +51,12 @@ fn tidy_no_files_import_each_other_in_a_circle() -> anyhow::Result<()> {
 /// The modules that reach themselves. What a module takes from those that contain it does not count.
 fn in_circles(sources: &[Source]) -> anyhow::Result<Vec<String>> {
     let modules = sources.iter().map(Source::module).collect::<anyhow::Result<Vec<_>>>()?;
+    let known: BTreeSet<&Vec<String>> = modules.iter().collect();
     let mut imports: BTreeMap<&Vec<String>, BTreeSet<&Vec<String>>> = BTreeMap::new();
     for (source, module) in sources.iter().zip(&modules) {
-        for path in paths(source)? {
-            let target = modules.iter().filter(|other| path.starts_with(other)).max_by_key(|other| other.len());
+        for mut path in paths(source)? {
+            while !known.contains(&path) && path.pop().is_some() {}
+            let target = known.get(&path).copied();
             imports.entry(module).or_default().extend(target.filter(|target| !module.starts_with(target)));
         }
     }

@@ -90,6 +90,19 @@ fn tidy_files_stay_short() -> anyhow::Result<()> {
     Ok(())
 }
 
+#[test]
+fn tidy_a_crate_that_turns_its_unit_tests_off_has_none() -> anyhow::Result<()> {
+    let test = Regex::new(r"#\[(?:tokio::)?test\b")?;
+    let mut manifests = sources::files("host", "toml")?;
+    manifests.retain(|manifest| manifest.path.ends_with("Cargo.toml") && manifest.text.contains("\ntest = false"));
+    assert!(!manifests.is_empty());
+    for source in sources::host("rs")?.iter().filter(|source| test.is_match(&source.text)) {
+        let is_off = manifests.iter().any(|manifest| source.path.starts_with(manifest.path.with_file_name("src")));
+        assert!(!is_off, "the tests of {} never run; remove [lib] from its crate's manifest", source.path.display());
+    }
+    Ok(())
+}
+
 /// Paths in backticks; relative to the repository or to `host/src`.
 #[test]
 fn tidy_the_architectures_paths_exist() -> anyhow::Result<()> {
