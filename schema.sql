@@ -623,6 +623,7 @@ ALTER TABLE destinations ADD CONSTRAINT destinations_pkey PRIMARY KEY (id);
 ALTER TABLE destinations ADD CONSTRAINT uq_destinations_name UNIQUE (tenant_id, name) DEFERRABLE INITIALLY DEFERRED;
 ALTER TABLE destinations ADD CONSTRAINT uq_destinations_tenant UNIQUE (tenant_id, id);
 CREATE INDEX ix_destinations_endpoint ON destinations USING btree (lower(endpoint));
+CREATE INDEX ix_destinations_limiting ON destinations USING btree (lower(endpoint)) WHERE ((rules ?| '{endpoint_sessions,endpoint_rate}'::text[]) OR (one_session_until IS NOT NULL));
 CREATE TRIGGER announce_update AFTER UPDATE OF attention_since ON destinations FOR EACH ROW WHEN (((old.attention_since IS NULL) AND (new.attention_since IS NOT NULL))) EXECUTE FUNCTION announce_attention();
 CREATE TRIGGER begin_row_rules AFTER INSERT ON destinations FOR EACH ROW WHEN ((new.rules ? 'rows'::text)) EXECUTE FUNCTION follow_row_rules();
 CREATE TRIGGER follow_counting AFTER INSERT OR UPDATE OF rules ON destinations FOR EACH ROW EXECUTE FUNCTION follow_counting();

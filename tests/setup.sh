@@ -45,6 +45,7 @@ packages() {
     # What partners read encrypted files and archives with.
     { command -v gpg && command -v gpg-agent; } >/dev/null || missing+=(gpg gpg-agent)
     command -v 7zz >/dev/null || command -v 7z >/dev/null || missing+=(7zip)
+    command -v zip >/dev/null || missing+=(zip)
     command -v cc >/dev/null || missing+=(build-essential pkg-config)
     if ! rustup_target && ! debian_guest_compiler; then missing+=(rustc-web cargo-web rust-web-src lld); fi
     wasi_target

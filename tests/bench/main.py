@@ -8,6 +8,7 @@ import sys
 import time
 
 import answers
+import formats
 import growth
 import keyed_rows
 import large_files
@@ -23,6 +24,7 @@ GROUPS = {
     "files": (small_files.to_openssh, 2),
     "queue": (small_files.to_directory, 2),
     "rows": (large_files.rows, 3),
+    "formats": (formats.files, 3),
     "mysql": (mysql_rows.rows, 3),
     "keeping": (large_files.keeping, 6),
     "keys": (keyed_rows.speed, 4),

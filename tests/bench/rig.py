@@ -8,7 +8,7 @@ import shutil
 import signal
 import tempfile
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, chdir, closing, contextmanager
 from pathlib import Path
@@ -56,7 +56,9 @@ class Rig:
         cursor = self.connection.execute(statement, values or None)
         return (cursor.fetchone() or [None])[0] if cursor.description else None
 
-    def add(self, name: str, query: str, port: int | None = None, source: str | None = None) -> None:
+    def add(
+        self, name: str, query: str, port: int | None = None, source: str | None = None, options: Sequence[str] = ()
+    ) -> None:
         """A partner at the SFTP server on this port, or else a directory. `source` is another database for its rows."""
         to: list[object] = [INBOX]
         if port:
@@ -64,7 +66,7 @@ class Rig:
             to = [address, "--key-file", "key", "--host-key", Path("host_key.pub").read_text().strip()]
         contract = ["--publishes-whole", "yes", "--may-remove-temporaries", "yes", "--keeps", "1d", "--no-input"]
         rows = ["--from", source or self.url(), "--all-rows", "--sql", query]
-        run(WAYBILL, "partner", "add", name, "--to", *to, *rows, *contract)
+        run(WAYBILL, "partner", "add", name, "--to", *to, *rows, *contract, *options)
 
     def remove(self, name: str) -> None:
         shutil.rmtree(f"partners/{name}")

@@ -111,7 +111,7 @@ impl Subscription {
         loop {
             self.listen().await;
             let mut served = served();
-            served.sort_by_key(|destination| self.last_received.get(destination).copied());
+            served.sort_by_cached_key(|destination| self.last_received.get(destination).copied());
             // A listener does not notice that its connection went silent, so it is replaced after a failure.
             let received = self.receiver.receive(&served, most).await.inspect_err(|_| self.hints = None)?;
             if !received.is_empty() {

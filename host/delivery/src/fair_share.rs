@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use uuid::Uuid;
-use waybill_plugin::{Bundle, Destination, ServedDestination};
+use waybill_plugin::{Bundle, ServedDestination};
 
 /// How long a destination at its limit is skipped, unless one of this worker's sessions there ends.
 const FULL_FOR: Duration = Duration::from_millis(900);
@@ -21,23 +21,14 @@ pub struct FairShare {
     state: Mutex<State>,
 }
 
+/// Each running attempt holds a clone of the entries of its three groups, so a reference count is the number of attempts
+/// plus one.
 #[derive(Default)]
 struct State {
-    /// Each running attempt holds a clone of its groups' entries, so the reference count is the number of attempts plus
-    /// one.
-    taken: HashMap<Group, Arc<()>>,
+    tenants: HashMap<Uuid, Arc<()>>,
+    partners: HashMap<String, Arc<()>>,
+    destinations: HashMap<Uuid, Arc<()>>,
     full_until: HashMap<Uuid, Instant>,
-}
-
-#[derive(Clone, PartialEq, Eq, Hash)]
-enum Group {
-    Tenant(Uuid),
-    Partner(String),
-    Destination(Uuid),
-}
-
-fn groups(bundle: &Bundle, destination: &Destination) -> [Group; 3] {
-    [Group::Tenant(destination.tenant), Group::Partner(bundle.partner.clone()), Group::Destination(destination.id)]
 }
 
 impl FairShare {
@@ -49,33 +40,39 @@ impl FairShare {
 
     /// Returns how many more attempts each destination may begin.
     pub fn remaining(&self, bundles: &[Arc<Bundle>]) -> Vec<(Uuid, usize)> {
-        let all: Vec<_> = bundles
-            .iter()
-            .flat_map(|bundle| bundle.destinations.iter().map(|one| (one.id, groups(bundle, one))))
-            .collect();
-        let mut members: HashMap<&Group, usize> = HashMap::new();
-        for group in all.iter().flat_map(|(_, groups)| groups) {
-            *members.entry(group).or_default() += 1;
-        }
+        let all = || bundles.iter().flat_map(|bundle| bundle.destinations.iter().map(|one| (&bundle.partner, one)));
+        let Some((first_partner, first)) = all().next() else { return Vec::new() };
+        // A group that contains every destination keeps nobody waiting, so it is not limited.
+        let limits_tenants = all().any(|(_, one)| one.tenant != first.tenant);
+        let limits_partners = all().any(|(partner, _)| partner != first_partner);
+        let limits_destinations = all().nth(1).is_some();
         let (state, now) = (self.state(), Instant::now());
-        let left = |(id, groups): &(Uuid, [Group; 3])| {
-            let by_limit = match state.full_until.get(id) {
+        let left = all().map(|(partner, one)| {
+            let by_limit = match state.full_until.get(&one.id) {
                 Some(until) if now < *until => 0,
                 Some(until) if now < *until + ONE_BY_ONE_FOR => 1,
                 Some(_) | None => usize::MAX,
             };
-            // A group that contains every destination keeps nobody waiting, so it is not limited.
-            let rivals = groups.iter().filter(|group| members.get(group) != Some(&all.len()));
-            let under_way = rivals.map(|group| state.taken.get(group).map_or(0, |taken| Arc::strong_count(taken) - 1));
-            (*id, under_way.map(|count| self.most_per_group.saturating_sub(count)).fold(by_limit, usize::min))
-        };
-        all.iter().map(left).collect()
+            let rivals = [
+                limits_tenants.then(|| state.tenants.get(&one.tenant)),
+                limits_partners.then(|| state.partners.get(partner)),
+                limits_destinations.then(|| state.destinations.get(&one.id)),
+            ];
+            let under_way =
+                rivals.into_iter().flatten().map(|taken| taken.map_or(0, |taken| Arc::strong_count(taken) - 1));
+            (one.id, under_way.map(|count| self.most_per_group.saturating_sub(count)).fold(by_limit, usize::min))
+        });
+        left.collect()
     }
 
     /// Counts an attempt until the returned value is dropped.
     pub fn take(&self, served: &ServedDestination) -> [Arc<()>; 3] {
-        let mut state = self.state();
-        groups(&served.bundle, &served.destination).map(|group| Arc::clone(state.taken.entry(group).or_default()))
+        let (mut state, ServedDestination { bundle, destination }) = (self.state(), served);
+        [
+            Arc::clone(state.tenants.entry(destination.tenant).or_default()),
+            Arc::clone(state.partners.entry(bundle.partner.clone()).or_default()),
+            Arc::clone(state.destinations.entry(destination.id).or_default()),
+        ]
     }
 
     /// Notes that a claim was refused because the destination is at a limit.

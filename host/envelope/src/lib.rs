@@ -5,6 +5,7 @@
 //! modification detection code. Wrapping streams the file and blocks the thread.
 
 mod archive;
+mod gzip;
 mod keys;
 mod message;
 mod opening;
@@ -54,14 +55,7 @@ impl Envelope {
     }
 
     pub fn wrap(&self, label: &FileLabel, content: impl Read, output: &mut dyn Write) -> std::io::Result<()> {
-        let mut content: Box<dyn Read> = if self.gzip {
-            // The header has no time or system, so that equal content gives equal bytes.
-            Box::new(
-                flate2::GzBuilder::new().mtime(0).operating_system(255).read(content, flate2::Compression::default()),
-            )
-        } else {
-            Box::new(content)
-        };
+        let mut content: Box<dyn Read> = if self.gzip { Box::new(gzip::Gzip::new(content)) } else { Box::new(content) };
         if self.is_openpgp() {
             message::write(self, label, content, output).map_err(std::io::Error::other)
         } else {

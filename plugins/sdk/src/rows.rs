@@ -83,7 +83,13 @@ impl Batch {
     }
 }
 
-impl Cell<'_> {
+impl<'a> Cell<'a> {
+    /// The value if it is a text, without the copy that [`Self::value`] makes.
+    #[inline]
+    pub fn as_text(self) -> Option<&'a str> {
+        if self.case == 4 { std::str::from_utf8(self.text).ok() } else { None }
+    }
+
     #[inline]
     pub const fn is_null(self) -> bool {
         self.case == 0

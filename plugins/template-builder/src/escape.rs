@@ -1,5 +1,7 @@
 //! A value as the file's format writes it, so that data never becomes structure.
 
+use std::borrow::Cow;
+
 use minijinja::value::ValueKind;
 use minijinja::{Error, ErrorKind, Value};
 use waybill_guest::{Failure, Job};
@@ -35,8 +37,28 @@ impl Format {
         })
     }
 
-    pub fn escaped(&self, value: &Value) -> Result<String, Error> {
+    pub fn escaped<'a>(&self, value: &'a Value) -> Result<Cow<'a, str>, Error> {
         let value = as_text(value);
+        match value.as_str().filter(|plain| value.kind() == ValueKind::String && self.leaves_as_it_is(plain)) {
+            Some(plain) => Ok(plain.into()),
+            None => self.rewritten(value).map(Cow::Owned),
+        }
+    }
+
+    /// True for most texts, which then need no copy. False says nothing.
+    fn leaves_as_it_is(&self, plain: &str) -> bool {
+        let is_printable = |byte: u8| (b' '..=b'~').contains(&byte);
+        match self {
+            Self::Xml => {
+                plain.bytes().all(|byte| is_printable(byte) && !matches!(byte, b'&' | b'<' | b'>' | b'"' | b'\''))
+            }
+            Self::Json => false,
+            Self::Text => plain.bytes().all(is_printable),
+            Self::Edi(separators) => plain.bytes().all(|byte| is_printable(byte) && !separators.guards(byte.into())),
+        }
+    }
+
+    fn rewritten(&self, value: &Value) -> Result<String, Error> {
         let plain = text(value)?;
         match self {
             Self::Json if value.is_none() => Ok("null".to_owned()),

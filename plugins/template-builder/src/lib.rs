@@ -29,6 +29,7 @@ mod operators;
 mod program;
 mod queries;
 mod reference;
+mod row;
 mod sorting;
 #[cfg(test)]
 mod tests;

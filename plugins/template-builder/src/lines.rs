@@ -74,6 +74,11 @@ impl<W: Write> Lines<W> {
 
 impl<W: Write> Write for Lines<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let needs_characters =
+            self.record_length.is_some() || self.edi.is_some() || !matches!(self.encoder, Encoder::Utf8);
+        if !needs_characters && !bytes.contains(&b'\n') {
+            return self.output.write_all(bytes).map(|()| bytes.len());
+        }
         for (index, part) in std::str::from_utf8(bytes).map_err(io::Error::other)?.split('\n').enumerate() {
             if index > 0 {
                 self.end_line()?;

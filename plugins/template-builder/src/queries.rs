@@ -1,16 +1,17 @@
 //! Queries as values that a template loops over. Each pass reads anew, and all passes must find the same rows.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{DefaultHasher, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use minijinja::value::{Enumerator, Kwargs, Object, ObjectRepr};
 use minijinja::{Error, Value};
 use waybill_guest::table::{Spelling, Words};
-use waybill_guest::{Failure, Job, Rows, Setting};
+use waybill_guest::{Batch, Cell, Failure, Job, Rows, Setting};
 
 use crate::escape::{Format, text};
-use crate::number::{Number, as_text};
+use crate::number::Number;
+use crate::row::Places;
 
 /// What all queries of a build share.
 #[derive(Debug)]
@@ -78,24 +79,28 @@ impl Queries {
     }
 
     /// `of` is the column's type. The host tells this builder which `text` is a `decimal` and which a `string`, where it knows.
-    fn value(&self, value: &waybill_guest::Value, of: &str) -> Value {
-        match value {
+    fn value(&self, cell: Cell<'_>, of: &str) -> Result<Value, Failure> {
+        if let Some(text) = cell.as_text() {
+            return Ok(self.spelt(text, of));
+        }
+        Ok(match cell.value()? {
             waybill_guest::Value::Null => Value::from(()),
-            waybill_guest::Value::Boolean(yes) => Value::from(*yes),
-            waybill_guest::Value::Integer(number) => Value::from(*number),
+            waybill_guest::Value::Boolean(yes) => Value::from(yes),
+            waybill_guest::Value::Integer(number) => Value::from(number),
             waybill_guest::Value::Float(number) if self.is_xml && number.is_infinite() => {
-                let word = if *number > 0.0 { "INF" } else { "-INF" };
+                let word = if number > 0.0 { "INF" } else { "-INF" };
                 Number::of_column(word, word)
             }
-            other => {
-                let text = self.words.text(other);
-                let written = self.spelling.apply(text.as_ref().into());
-                match of {
-                    "decimal" | "float" => Number::of_column(&text, &written),
-                    "text" => Number::or_text(&text, &written),
-                    _ => written.as_ref().into(),
-                }
-            }
+            other => self.spelt(&self.words.text(&other), of),
+        })
+    }
+
+    fn spelt(&self, text: &str, of: &str) -> Value {
+        let written = self.spelling.apply(text.into());
+        match of {
+            "decimal" | "float" => Number::of_column(text, &written),
+            "text" => Number::or_text(text, &written),
+            _ => written.as_ref().into(),
         }
     }
 }
@@ -113,7 +118,7 @@ impl Query {
     }
 
     fn pass(self: &Arc<Self>, length: Option<usize>) -> Pass {
-        Pass { query: self.clone(), rows: None, tally: Tally::default(), length }
+        Pass { query: self.clone(), rows: None, batch: None, cells_read: 0, tally: Tally::default(), length }
     }
 
     fn length(self: &Arc<Self>) -> usize {
@@ -139,7 +144,10 @@ impl Object for Query {
 /// One reading of a query, which is opened when its first row is asked for.
 struct Pass {
     query: Arc<Query>,
-    rows: Option<Rows>,
+    rows: Option<(Rows, Places)>,
+    batch: Option<Batch>,
+    /// Of that batch.
+    cells_read: usize,
     tally: Tally,
     length: Option<usize>,
 }
@@ -147,24 +155,34 @@ struct Pass {
 impl Pass {
     fn read(&mut self) -> Result<Option<Value>, Failure> {
         let Query { all, name, parameters } = &*self.query;
-        let rows = match &mut self.rows {
-            Some(rows) => rows,
-            unopened => unopened.insert(waybill_guest::rows(name, parameters)?),
+        let (rows, places) = match &mut self.rows {
+            Some(opened) => opened,
+            unopened => {
+                let rows = waybill_guest::rows(name, parameters)?;
+                let places = Places::of(rows.columns());
+                unopened.insert((rows, places))
+            }
         };
-        let Some(row) = rows.next().transpose()? else {
+        if self.batch.as_ref().is_none_or(|batch| self.cells_read >= batch.cells.len()) {
+            (self.batch, self.cells_read) = (rows.next_batch()?, 0);
+        }
+        let Some(batch) = &self.batch else {
             if *all.log().passes.entry(self.query.key()).or_insert(self.tally) == self.tally {
                 return Ok(None);
             }
             return Err(format!("the query {name:?} gave other rows when it was read again, so counts and sums may be wrong: remove what is random in it").into());
         };
-        let values: Vec<Value> =
-            row.iter().zip(rows.columns()).map(|(value, column)| all.value(value, &column.of)).collect();
-        let mut hasher = DefaultHasher::new();
-        for value in &values {
-            as_text(value).hash(&mut hasher);
+        let (mut values, mut hasher) = (Vec::with_capacity(rows.columns().len()), DefaultHasher::new());
+        for (column, index) in rows.columns().iter().zip(self.cells_read..) {
+            let cell = batch.cell(index);
+            // No text has either of these bytes.
+            hasher.write_u8(if cell.is_null() { 0xfe } else { 0xff });
+            hasher.write(cell.text);
+            values.push(all.value(cell, &column.of)?);
         }
+        self.cells_read += values.len();
         self.tally = Tally { rows: self.tally.rows + 1, checksum: self.tally.checksum.wrapping_add(hasher.finish()) };
-        Ok(Some(Value::from_pairs(rows.columns().iter().map(|column| column.name.as_str()).zip(values))))
+        Ok(Some(places.row(values)))
     }
 }
 

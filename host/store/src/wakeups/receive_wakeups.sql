@@ -3,9 +3,20 @@
 -- are asked for, so that those which other workers lock at this moment can be passed over. Of one priority every destination's
 -- first comes before any other's second.
 -- The arguments stand in subqueries, so that one plan serves all calls: planning would cost more than running.
-WITH offered AS MATERIALIZED (
+WITH RECURSIVE sorted AS MATERIALIZED (
+    SELECT ARRAY(SELECT unnest((SELECT $3::uuid[])) ORDER BY 1) AS ids),
+-- Destinations that have wake-ups. Each step goes to the next served one, and from there to the next that has any. So
+-- neither idle destinations nor those of other hosts are asked one by one.
+waiting (id) AS (
+    SELECT (SELECT destination_id FROM wakeups WHERE destination_id >= ids[1] ORDER BY destination_id LIMIT 1)
+    FROM sorted
+    UNION ALL
+    SELECT (SELECT destination_id FROM wakeups WHERE destination_id >= ids[width_bucket(waiting.id, ids) + 1]
+            ORDER BY destination_id LIMIT 1)
+    FROM waiting, sorted WHERE waiting.id IS NOT NULL),
+offered AS MATERIALIZED (
     SELECT first.message_id, first.priority, first.turn, served.place
-    FROM unnest((SELECT $3::uuid[])) WITH ORDINALITY AS served (id, place)
+    FROM (SELECT id, place FROM waiting, array_position((SELECT $3::uuid[]), id) AS place WHERE place IS NOT NULL) AS served
     CROSS JOIN LATERAL (
         -- Priority by priority, so that wake-ups which were put off cost nothing.
         WITH RECURSIVE level (priority) AS (

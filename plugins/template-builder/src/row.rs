@@ -1,0 +1,46 @@
+//! One row as a template's value: a map from the names of its columns, which all rows of a query share.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use minijinja::Value;
+use minijinja::value::{Enumerator, Object};
+use waybill_guest::Column;
+
+/// The place of each name in a row. Of two columns with one name, the later one counts.
+#[derive(Debug, Clone)]
+pub struct Places(Arc<BTreeMap<String, usize>>);
+
+impl Places {
+    pub fn of(columns: &[Column]) -> Self {
+        Self(Arc::new(columns.iter().map(|column| column.name.clone()).zip(0..).collect()))
+    }
+
+    pub fn row(&self, values: Vec<Value>) -> Value {
+        Value::from_object(Row { places: self.clone(), values })
+    }
+}
+
+#[derive(Debug)]
+struct Row {
+    places: Places,
+    values: Vec<Value>,
+}
+
+impl Object for Row {
+    fn get_value(self: &Arc<Self>, key: &Value) -> Option<Value> {
+        self.get_value_by_str(key.as_str()?)
+    }
+
+    fn get_value_by_str(self: &Arc<Self>, key: &str) -> Option<Value> {
+        self.values.get(*self.places.0.get(key)?).cloned()
+    }
+
+    fn enumerate(self: &Arc<Self>) -> Enumerator {
+        Enumerator::Values(self.places.0.keys().map(|name| name.as_str().into()).collect())
+    }
+
+    fn enumerator_len(self: &Arc<Self>) -> Option<usize> {
+        Some(self.places.0.len())
+    }
+}
