@@ -58,8 +58,6 @@ deliver() {
     [ "$(cat /srv/inbox/*.csv)" = $'name\r\nAnn\r' ]
     [ "$(stat --format %u /srv/inbox/*.csv)" = "$2" ]
     waybill doctor
-# What `systemctl reload` runs before it sends the signal.
-waybill-admin config check --secrets --no-bundles
 }
 probe() { curl --silent --fail --retry 30 --retry-delay 1 --retry-all-errors "$1"; }
 
@@ -90,6 +88,8 @@ waybill-admin partner add acme --to /srv/inbox --from-env ROWS --all-rows --no-i
 waybill-admin serve &
 probe http://127.0.0.1:8470/readyz
 waybill-admin token create shop --role creator --all-tenants | deliver http://127.0.0.1:8470 "$(id -u waybill)"
+# What `systemctl reload` runs before it sends the signal.
+waybill-admin config check --secrets --no-bundles
 
 # An upgrade and a removal keep the passwords.
 dpkg --install /waybill.deb

@@ -142,7 +142,7 @@ pub fn add_partner(installation: &Installation, name: &str, options: &str) {
 pub fn add_partner_with_query(installation: &Installation, name: &str, options: &str, query: &str) {
     installation.ok(&format!(
         "waybill partner add {name} {options} --from-env DB --all-rows --sql '{query}' \
-         --file-name '{{key}}.csv' --temporary-name '{{attempt}}.part' --no-check"
+         --file-name '{{key}}.csv' --temporary-name '{{attempt}}.part' --finished-files --no-check"
     ));
 }
 
