@@ -15,6 +15,7 @@ import large_files
 import mysql_rows
 import plugins
 import small_files
+import transports
 from figures import Plan, Plot, Row
 from rig import new_rig
 from servers import ROOT
@@ -30,6 +31,7 @@ GROUPS = {
     "keys": (keyed_rows.speed, 4),
     "record": (keyed_rows.growth, 6),
     "upload": (large_files.upload, 3),
+    "transports": (transports.others, 3),
     "answers": (answers.reading, 3),
     "calls": (plugins.calls, 2),
     "memory": (large_files.memory, 18),

@@ -5,5 +5,9 @@ cd "$(dirname "$0")/../.."
 
 tests/setup.sh packages
 tests/setup.sh bench
+if [[ $# -eq 0 || $* == *transports* || $* =~ ^--[a-z]+$ ]]; then
+    tests/setup.sh servers
+    tests/setup.sh stores
+fi
 cargo build --release -p waybill -p bench-probe --bin waybill --example bench-probe
 exec target/bench/python/bin/python -B tests/bench/main.py "$@"

@@ -87,6 +87,23 @@ def started(name: str, ready: str, *command: object, user: str | None = None) ->
 
 
 @contextmanager
+def listening(name: str, port: int, *command: object) -> Iterator[Process]:
+    """For a server that does not say when it is ready."""
+
+    def accepts() -> bool:
+        process.wait_for("")
+        with socket.socket() as client:
+            return client.connect_ex(("127.0.0.1", port)) == 0
+
+    with started(name, "", *command) as process:
+        try:
+            until(name, accepts)
+            yield process
+        finally:
+            process.child.terminate()
+
+
+@contextmanager
 def postgres(port: int) -> Iterator[Process]:
     """As `initdb` configures it, so with full sync; only more connections are allowed."""
     programs = max(Path("/usr/lib/postgresql").glob("*/bin/postgres")).parent

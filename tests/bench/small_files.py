@@ -12,13 +12,18 @@ from servers import ROOT, distant, run, sftp, started, timed, until
 from statements import pgbench, statement
 
 
+def create_small_table(rig: Rig) -> str:
+    """Returns its rows as CSV, which are 10 KiB."""
+    rig.sql("CREATE TABLE small AS SELECT n, repeat(md5(n::text), 3) AS words FROM generate_series(1, 102) AS n")
+    return run("psql", rig.url(), "-c", "COPY small TO STDOUT CSV HEADER")
+
+
 def to_openssh(rig: Rig, plan: Plan) -> Figures:
     # Peers that log in for each file get fewer files; their rate does not depend on it.
     jobs, few = plan.size((2000, 96), (400, 24))
-    rig.sql("CREATE TABLE small AS SELECT n, repeat(md5(n::text), 3) AS words FROM generate_series(1, 102) AS n")
+    Path("file").write_text(create_small_table(rig))
     far = rig.stack.enter_context(distant(rig.ssh_port, 0.02))
     rig.add("near", "SELECT * FROM small", rig.ssh_port)
-    Path("file").write_text(run("psql", rig.url(), "-c", "COPY small TO STDOUT CSV HEADER"))
     account = f"host=127.0.0.1,port={rig.ssh_port},user={getpass.getuser()},key_file=key"
     rclone = ["rclone", "--config=", "copyto", "file", f":sftp,{account},shell_type=none:{INBOX.resolve()}/{{}}"]
     procrastinate = [sys.executable, "-B", ROOT / "tests/bench/usual_stack.py", rig.url(), rig.ssh_port, few]

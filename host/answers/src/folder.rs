@@ -37,8 +37,11 @@ pub(crate) async fn fetch_new(visit: &Visit<'_>, sessions: &SessionCache) -> Res
         }
     };
     let fetched = fetch_over(visit, &session).await;
-    // A kept session would hold a place at a server that limits them.
-    session.close().await;
+    if slot.is_limited() {
+        session.close().await;
+    } else {
+        sessions.put_back(destination, session).await;
+    }
     drop(slot);
     fetched
 }

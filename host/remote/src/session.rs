@@ -29,6 +29,8 @@ pub struct Session {
     opened: Option<(Account, Instant)>,
     /// The key of the delivery whose names are observed.
     key: Option<Arc<str>>,
+    /// When it was last given back to a [`crate::SessionCache`].
+    pub(crate) given_back: Option<Instant>,
 }
 
 impl Session {
@@ -38,7 +40,7 @@ impl Session {
     /// [`crate::LoginLimiter`].
     pub async fn open(account: &Account, limits: &SessionLimits) -> Result<Self, ConnectError> {
         let transport = account.connector.open(limits).await?;
-        Ok(Self { transport, opened: Some((account.clone(), Instant::now())), key: None })
+        Ok(Self { transport, opened: Some((account.clone(), Instant::now())), key: None, given_back: None })
     }
 
     /// Calls [`Self::open`] for an endpoint without further options.
@@ -48,7 +50,7 @@ impl Session {
 
     /// A session that stands in for one of any account, and never gets old.
     pub(crate) fn stand_in(transport: Arc<dyn Transport>) -> Self {
-        Self { transport, opened: None, key: None }
+        Self { transport, opened: None, key: None, given_back: None }
     }
 
     /// Says which delivery the following observations are about. An API is asked by the key.

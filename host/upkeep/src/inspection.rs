@@ -1,9 +1,13 @@
 //! Carries out one look: it reads an attempt's record, observes the partner's server, and derives the facts. Recovery
 //! and the reconciler draw the conclusions.
 //!
-//! Nothing is written at the partner. The host observes in a session of its own, and keeps the destination plugin's
-//! report beside its observation. If the server is unreachable or too slow, the observation says that nothing is known,
-//! which is no evidence either way. Answers that a reader has read are on record already, and count in any case.
+//! Nothing is written at the partner. The host observes in a session that no delivery has used, and keeps the
+//! destination plugin's report beside its observation. If the server is unreachable or too slow, the observation says
+//! that nothing is known, which is no evidence either way. Answers that a reader has read are on record already, and
+//! count in any case.
+//!
+//! Looks at recorded outcomes, such as those that wait for an acknowledgment, pass their session on to each other. A
+//! look that may settle an outcome logs in anew, so that nothing which a server caches for a session becomes a proof.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +21,7 @@ use waybill_attempt::{
     observe_attempt, plugin_reader, recorded_names,
 };
 use waybill_plugin::{Bundle, Destination, Registry, ServedDestination};
-use waybill_remote::{LoginLimiter, Names, ServerVisibility, Session, SessionLimits};
+use waybill_remote::{LoginLimiter, Names, ServerVisibility, Session, SessionCache, SessionLimits};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Acknowledged, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
@@ -33,6 +37,8 @@ use super::against_record::against_record;
 
 /// How long the login may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a session waits for the next look.
+const BETWEEN_LOOKS: Duration = Duration::from_secs(3);
 
 /// Makes looks at the destinations that this host serves.
 #[derive(Clone)]
@@ -41,6 +47,7 @@ pub struct Inspector {
     limits: SessionLimits,
     session_idle: Duration,
     logins: LoginLimiter,
+    sessions: SessionCache,
 }
 
 /// What is known of an attempt after a look.
@@ -62,6 +69,8 @@ pub(super) struct Inspection {
     pub temporary: Option<String>,
     /// The session of this look, which is still open. It is `None` if no usable session could be opened.
     pub session: Option<Session>,
+    /// Whether the next look may have the session.
+    shares_session: bool,
     _slot: Option<store::SessionSlot>,
 }
 
@@ -78,14 +87,33 @@ pub(super) enum NoInspection {
 
 impl Inspector {
     pub fn new(registry: Registry, limits: SessionLimits) -> Self {
-        Self { registry, limits, session_idle: Duration::ZERO, logins: LoginLimiter::default() }
+        let logins = LoginLimiter::default();
+        let sessions = SessionCache::with_logins(limits, BETWEEN_LOOKS, logins.clone());
+        Self { registry, limits, session_idle: Duration::ZERO, logins, sessions }
     }
 
     /// Takes turns with the workers to log in. A server may refuse a login because a worker still keeps an unused session,
     /// which it does for `session_idle`.
     #[must_use]
     pub fn beside_workers(self, session_idle: Duration, logins: LoginLimiter) -> Self {
-        Self { session_idle, logins, ..self }
+        let sessions = SessionCache::with_logins(self.limits, BETWEEN_LOOKS, logins.clone());
+        Self { session_idle, logins, sessions, ..self }
+    }
+
+    /// Ends a look. Its session is closed, or kept for the next one.
+    pub(super) async fn finish(&self, inspection: Inspection) {
+        match inspection.session {
+            Some(session) if inspection.shares_session => {
+                self.sessions.give_back(inspection.attempt.job.destination, session).await;
+            }
+            Some(session) => session.close().await,
+            None => {}
+        }
+    }
+
+    /// Closes the sessions that wait for a look, when none is due. They may be in the way of a delivery.
+    pub(super) async fn close_sessions(&self) {
+        self.sessions.close().await;
     }
 
     /// Returns the destinations that are served at this moment, each with its partner.
@@ -125,8 +153,10 @@ impl Inspector {
         let recorded = Recorded::of(&attempt, now, &served.destination.digests.contract);
         let names = Arc::new(recorded_names(&attempt, &recorded, &expected));
         let too_long = format!("looking at the partner took longer than {} s", within.as_secs());
+        let shares_session = matches!(attempt.status, Status::Completed | Status::Failed)
+            && slot.as_ref().is_some_and(|slot| !slot.is_limited());
         let session = if slot.is_some() {
-            self.open_session(pool, &served.destination, &attempt, &expected.name).await
+            self.open_session(pool, &served.destination, &attempt, &expected.name, shares_session).await
         } else {
             Err("all sessions that the server allows were in use".to_owned())
         };
@@ -188,6 +218,7 @@ impl Inspector {
             facts,
             observation,
             session,
+            shares_session,
             _slot: slot,
         }))
     }
@@ -199,6 +230,7 @@ impl Inspector {
         destination: &Destination,
         attempt: &AttemptOnRecord,
         final_name: &str,
+        shared: bool,
     ) -> Result<Session, String> {
         let login = store::RefusedLogin {
             destination: destination.id,
@@ -206,12 +238,14 @@ impl Inspector {
             began: Instant::now(),
             idle: self.session_idle,
         };
-        let session = match tokio::time::timeout(
-            CONNECT_TIMEOUT,
-            self.logins.connect(destination.id, &destination.account(), &self.limits),
-        )
-        .await
-        {
+        let opening = async {
+            if shared {
+                return self.sessions.checkout(destination.id, &destination.account()).await;
+            }
+            self.sessions.close_destination(destination.id).await;
+            self.logins.connect(destination.id, &destination.account(), &self.limits).await
+        };
+        let session = match tokio::time::timeout(CONNECT_TIMEOUT, opening).await {
             Ok(Ok(session)) => session.for_delivery(&attempt.job.delivery_key),
             Ok(Err(error)) => {
                 let why = error.to_string();
@@ -337,11 +371,5 @@ impl Inspection {
     /// Returns the observation without the plugin's report, for comparison with the previous look.
     pub fn host_observation(&self) -> Option<serde_json::Value> {
         serde_json::to_value(Receipt { reported: None, call: None, ..self.observation.clone() }).ok()
-    }
-
-    pub async fn close(self) {
-        if let Some(session) = self.session {
-            session.close().await;
-        }
     }
 }

@@ -114,7 +114,10 @@ impl Reconciler {
             }
             let (look, partner, result) = match tokio::time::timeout(POLL_DURING_LOOKS, under_way.next()).await {
                 Ok(Some(done)) => done,
-                Ok(None) => return failed.map_or(Ok(results), Err),
+                Ok(None) => {
+                    self.inspector.close_sessions().await;
+                    return failed.map_or(Ok(results), Err);
+                }
                 Err(_) => continue,
             };
             if let Some(ended) = partners.iter().position(|one| Some(one) == partner.as_ref()) {
@@ -174,7 +177,7 @@ impl Reconciler {
                 Ok(LookResult::NotOurs)
             }
         };
-        inspection.close().await;
+        self.inspector.finish(inspection).await;
         result
     }
 

@@ -280,7 +280,7 @@ impl Recovery {
         // Recovery only reads at the partner. A period of zero schedules one look, which removes the leftover link.
         let clean_up = matches!(resolution, Resolution::Completed(_)) && inspection.has_leftover_link();
         let within = inspection.acknowledgment_period.or(clean_up.then_some(Duration::ZERO));
-        inspection.close().await;
+        self.inspector.finish(inspection).await;
         let write = self.record(by.clone(), resolution, proof.clone(), within).await?;
         match (&write, resolution) {
             // Another attempt of the key has made the evidence ambiguous, so the outcome is unknown after all.

@@ -31,7 +31,7 @@ pub struct DestinationDetails {
     pub host_keys: Option<Vec<String>>,
     pub queries: Option<Vec<String>>,
     /// The digests of what an attempt works with, by name.
-    #[schemars(with = "Option<serde_json::Map<String, Value>>")]
+    #[schemars(extend("type" = ["object", "null"]))]
     pub digests: Value,
 }
 

@@ -99,12 +99,20 @@ impl SessionCache {
     }
 
     /// Keeps the session for the destination's next job, or closes it.
-    pub async fn give_back(&self, destination: Uuid, session: Session) {
-        if !session.is_usable() || !session.is_sole() {
-            session.close().await;
-            return;
-        }
-        let (since, mut kept) = (Instant::now(), self.inner.kept());
+    pub async fn give_back(&self, destination: Uuid, mut session: Session) {
+        session.given_back = Some(Instant::now());
+        self.put_back(destination, session).await;
+    }
+
+    /// Keeps the session only for as long as it would have been kept without this checkout. A new one is closed.
+    ///
+    /// When a server refuses a login, other hosts tell from the latest jobs whether a kept session may be the reason.
+    /// So work that is no job must not make a session last longer.
+    pub async fn put_back(&self, destination: Uuid, session: Session) {
+        let Some(since) = session.given_back.filter(|_| session.is_usable() && session.is_sole()) else {
+            return session.close().await;
+        };
+        let mut kept = self.inner.kept();
         let timer = tokio::spawn(expire(Arc::downgrade(&self.inner), destination, since, self.inner.idle));
         kept.entry(destination).or_default().push(IdleSession {
             session,

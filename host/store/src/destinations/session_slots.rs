@@ -54,6 +54,11 @@ impl SessionSlot {
         Ok(admitted.then_some(slot))
     }
 
+    /// True if the server limits its sessions, so that none may be kept after the slot is given back.
+    pub fn is_limited(&self) -> bool {
+        self.renewals.is_some()
+    }
+
     /// Gives the slot back, and waits until that has committed.
     pub async fn release(mut self) {
         if self.renewals.take().is_some() {

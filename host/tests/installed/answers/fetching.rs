@@ -43,6 +43,23 @@ async fn nothing_of_an_unreadable_answer_counts_until_the_bundle_can_read_it() -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn answers_are_fetched_over_the_session_that_a_job_has_left() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    read_answers(&acme, "builtin = 'csv'\nname = 'out/*.csv'", BY_FILE)?;
+    let _host = acme.host().await?;
+    acme.delivered("pay").await?;
+    answer(&acme, "first.csv", "file,row,result,reason\npay,1,ok,\n").await?;
+    answer(&acme, "second.csv", "file,row,result,reason\npay,2,ok,\n").await?;
+
+    let session_of = |name: &str| {
+        let opens = |operation: &Operation| matches!(operation, Operation::Open { path, .. } if path == name);
+        acme.server.log().iter().find(|logged| opens(&logged.operation)).unwrap().connection
+    };
+    assert_eq!([session_of("/out/first.csv"), session_of("/out/second.csv")], [session_of("/pay.csv"); 2]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_missing_folder_and_a_late_answer_are_reported_and_a_name_ties_an_empty_list() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     let keys = "builtin = 'csv'\nname = 'elsewhere/{final.stem}.errors'\nrefused = ['*']\nunnamed_rows = 'accepted'";

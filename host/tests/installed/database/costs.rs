@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use waybill_tests::api_host::backlog;
-use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::sftp_partner::{ANSWERS, KEEPS};
 use waybill_tests::sftp_server::{Action, When};
-use waybill_tests::{Proxy, SftpPartner};
+use waybill_tests::{Proxy, SftpPartner, wait};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_and_commits() -> anyhow::Result<()> {
@@ -77,5 +77,28 @@ async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_an
     );
     println!("{fetched} rows of export_jobs were fetched");
     assert!(fetched < 30 * JOBS, "{fetched} rows of export_jobs were fetched");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn looks_that_are_due_together_share_their_logins() -> anyhow::Result<()> {
+    const JOBS: usize = 24;
+    let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
+    backlog(&acme, "acme", JOBS).await?;
+    let host = acme.host().await?;
+    acme.completes(JOBS).await?;
+    host.stop();
+    let all_due = "looks WHERE next_at <= now()";
+    wait::until("the looks to be due", async || Ok((acme.count(all_due) == JOBS).then_some(()))).await?;
+    for key in 1..=JOBS {
+        acme.server.put(&format!("/acme{key}.csv.ack"), format!("OK acme{key}"))?;
+    }
+    let before = acme.server.log().len();
+
+    let _host = acme.serve(&["acme"]).await?;
+    wait::until("the acknowledgments", async || Ok((acme.count("looks") == 0).then_some(()))).await?;
+    acme.ok("waybill job explain acme1").says(0, &["accepted"]);
+    let logins: BTreeSet<_> = acme.server.log()[before..].iter().map(|logged| logged.connection).collect();
+    assert!(logins.len() <= JOBS / 4, "{} logins", logins.len());
     Ok(())
 }
