@@ -96,7 +96,8 @@ async fn looks_that_are_due_together_share_their_logins() -> anyhow::Result<()> 
     let before = acme.server.log().len();
 
     let _host = acme.serve(&["acme"]).await?;
-    wait::until("the acknowledgments", async || Ok((acme.count("looks") == 0).then_some(()))).await?;
+    wait::until("the acknowledgments", async || Ok((acme.count("looks WHERE ended_at IS NULL") == 0).then_some(())))
+        .await?;
     acme.ok("waybill job explain acme1").says(0, &["accepted"]);
     let logins: BTreeSet<_> = acme.server.log()[before..].iter().map(|logged| logged.connection).collect();
     assert!(logins.len() <= JOBS / 4, "{} logins", logins.len());
