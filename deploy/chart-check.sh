@@ -12,6 +12,11 @@ for values in "$chart"/ci/*-values.yaml; do
     target/tools/python/bin/kubernetes-validate --strict --quiet "$rendered"
 done
 
+if target/tools/helm/helm template waybill "$chart" --values "$values" --set http.prot=1 >"$rendered" 2>&1 || ! grep -q prot "$rendered"; then
+    echo "chart-check: $chart/values.schema.json does not refuse a mistyped key" >&2
+    exit 1
+fi
+
 version=$(sed -n 's/^version = //p' Cargo.toml)
 grep -qxF "appVersion: $version" "$chart/Chart.yaml" || {
     echo "chart-check: set version and appVersion in $chart/Chart.yaml to $version, as in Cargo.toml" >&2

@@ -102,6 +102,7 @@ podAnnotations: {}
 affinity: {}
 topologySpreadConstraints: []
 # These also go into the pods of the jobs.
+initContainers: []
 extraVolumes: []
 extraVolumeMounts: []
 nodeSelector: {}

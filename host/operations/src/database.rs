@@ -241,6 +241,17 @@ fn named(items: &[String]) -> String {
     }
 }
 
+/// A sentence if an acceptance in advance is unsafe at this server, with a space behind it. Otherwise it is empty.
+pub async fn warning(pool: &Pool, acceptance: &LossAcceptance) -> Result<&'static str, OperationError> {
+    if acceptance.of != (LossOf::All { standing: true }) || store::waits_for_standby(pool).await? {
+        return Ok("");
+    }
+    Ok(
+        "Warning: this server waits for no standby (synchronous_standby_names is empty), so a failover may lose commits \
+        and send files twice. Make the standby synchronous. ",
+    )
+}
+
 /// Records what was lost, and says what follows from it.
 pub async fn accept(pool: &Pool, acceptance: LossAcceptance) -> Result<String, OperationError> {
     let (about, later) = match acceptance.of {
@@ -255,15 +266,9 @@ pub async fn accept(pool: &Pool, acceptance: LossAcceptance) -> Result<String, O
         }
         (false, _) => "Interrupted deliveries stay unknown until evidence settles them.",
     };
-    let warning = if acceptance.of == (LossOf::All { standing: true }) && !store::waits_for_standby(pool).await? {
-        " This server waits for no standby (synchronous_standby_names is empty), so a failover may lose commits and \
-         send files twice: make the standby synchronous."
-    } else {
-        ""
-    };
     match store::accept_loss(pool, acceptance).await? {
         LossAcceptanceOutcome::Recorded { system, timeline } => {
-            Ok(format!("{about} released on system {system}, timeline {timeline}{later}. {interrupted}{warning}"))
+            Ok(format!("{about} released on system {system}, timeline {timeline}{later}. {interrupted}"))
         }
         LossAcceptanceOutcome::NoSuchJob => Err(OperationError::not_found(
             "NotFound",

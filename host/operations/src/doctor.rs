@@ -351,6 +351,14 @@ impl Examination {
                 "A host that has an earlier version goes on delivering with that one. Correct the bundle.",
             ),
             problem(
+                "logins",
+                self.each_host(|host| {
+                    let logins = &host.report.refused_logins;
+                    (!logins.is_empty()).then(|| format!("cannot log in to the database as {}", logins.join(", ")))
+                }),
+                "The work of these logins waits. Give the host and the database the same passwords; the host's log has the database's reply.",
+            ),
+            problem(
                 "reload",
                 self.each_host(|host| {
                     host.report.reload_refused.then(|| "did not reload its configuration".to_owned())

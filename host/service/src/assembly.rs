@@ -273,6 +273,7 @@ impl Assembly<'_> {
         let heartbeat = Heartbeat {
             registrar,
             pool: self.any_pool()?,
+            pools: self.pools.clone(),
             name: self.name.clone(),
             roles,
             registry: self.registry.clone(),

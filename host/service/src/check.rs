@@ -18,7 +18,7 @@ use waybill_rules::job::status::Role;
 use waybill_store::hosts::HostRole;
 use waybill_web::check as web;
 
-use crate::config::Config;
+use crate::config::{self, Config};
 
 pub(crate) const NOTHING_TO_DO: &str =
     "this host has nothing to do: give it the role worker or upkeep, or set [http] listen for the role api";
@@ -45,6 +45,7 @@ pub fn host_faults(config: &Config, with_secrets: bool) -> Vec<String> {
         .chain(config.notify.iter().flat_map(|one| web::notify(one, with_secrets && drains)));
     faults.extend(of_web.map(|fault| fault.0));
     if with_secrets {
+        faults.extend(password_file_faults(config));
         faults.extend(upload_secret_faults(config));
     }
     faults
@@ -58,6 +59,22 @@ fn database_fault(config: &Config, with_secrets: bool) -> Option<String> {
         AddressError::Parameter { why, .. } if !with_secrets && why.contains("cannot be read") => None,
         error => Some(format!("[database] url cannot be used: {error}")),
     }
+}
+
+fn password_file_faults(config: &Config) -> Vec<String> {
+    let logins = [
+        (HostRole::Api, Role::Api),
+        (HostRole::Worker, Role::Worker),
+        (HostRole::Upkeep, Role::Dispatcher),
+        (HostRole::Upkeep, Role::Recovery),
+        (HostRole::Upkeep, Role::Reconciler),
+    ];
+    let needed = logins.into_iter().filter(|(role, _)| config.runs(*role));
+    let faults = needed.filter_map(|(_, login)| {
+        let error = waybill_store::read_secret(&config::password_file(login)?).err()?;
+        Some(format!("{}_FILE: {error}", config::password_variable(login)))
+    });
+    faults.collect()
 }
 
 fn broker_fault(config: &Config, with_secrets: bool) -> Option<String> {

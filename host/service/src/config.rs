@@ -183,11 +183,17 @@ impl Config {
     }
 
     pub fn log_filter(&self) -> Result<LogFilter, ConfigError> {
-        LogFilter::parse(&self.log.filter).map_err(|error| {
+        let wrong = |why: String| {
             ConfigError::Value(format!(
-                "[log] filter cannot be used ({error}); write it like \"info,waybill::delivery=debug\""
+                "[log] filter cannot be used ({why}); write it like \"info,waybill::delivery=debug\""
             ))
-        })
+        };
+        // The library takes any other word for the name of a module, and then logs nothing else, not even errors.
+        let mut words = self.log.filter.split(',').map(str::trim).filter(|word| !word.contains('='));
+        if let Some(word) = words.find(|word| word.parse::<tracing::level_filters::LevelFilter>().is_err()) {
+            return Err(wrong(format!("{word:?} is no level")));
+        }
+        LogFilter::parse(&self.log.filter).map_err(|error| wrong(error.to_string()))
     }
 
     pub fn partners_directory(&self) -> waybill_api::PartnersDirectory {

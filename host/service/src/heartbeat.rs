@@ -1,6 +1,7 @@
 //! Writes a host's heartbeat, with the facts that `waybill doctor` can learn only from the host itself. It also stops a
 //! host that a migration no longer admits.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use tokio::sync::{Mutex, watch};
@@ -17,6 +18,8 @@ use crate::reload::LastReload;
 
 pub(crate) struct Heartbeat {
     pub pool: Pool,
+    /// All pools of the host.
+    pub pools: Vec<Pool>,
     pub name: String,
     pub roles: Vec<HostRole>,
     pub registry: Registry,
@@ -90,11 +93,22 @@ impl Heartbeat {
             signs_finished_files: signs_finished_files(&self.registry),
             reload_refused: reload.is_refused,
             needs_restart: reload.needs_restart.clone(),
+            refused_logins: self.refused_logins().await,
             ..self.report.clone()
         };
         hosts::heartbeat(&self.pool, &self.name, &self.roles, &serves, &report).await?;
         *last = Some(Beat { at: Instant::now(), refused, serves, broker_unreachable, reload });
         Ok(())
+    }
+
+    async fn refused_logins(&self) -> Vec<String> {
+        let mut refused = BTreeSet::new();
+        for pool in &self.pools {
+            if pool.is_locked_out().await {
+                refused.insert(pool.role().login().to_owned());
+            }
+        }
+        refused.into_iter().collect()
     }
 }
 

@@ -181,7 +181,8 @@ pub fn main() -> ExitCode {
         command,
         Command::Demo(_) | Command::Plugin(_) | Command::Config(_) | Command::Partner(partner::PartnerCommand::Add(_))
     );
-    let filter = common.log.as_deref().unwrap_or(if draws { "error,sqlx=error,guest=off" } else { "info" });
+    let quiet = "error,sqlx=error,guest=off,waybill::service::variables=warn";
+    let filter = common.log.as_deref().unwrap_or(if draws { quiet } else { "info" });
     logging::start(if common.log_json { LogFormat::Json } else { LogFormat::Text }, filter);
     let output = Output::new(common.json);
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {

@@ -84,6 +84,8 @@ pub struct HostReport {
     pub reload_refused: bool,
     /// The keys of its configuration that had changed at its last reload, and take effect only with a restart.
     pub needs_restart: Vec<String>,
+    /// Its logins that the database refuses.
+    pub refused_logins: Vec<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]

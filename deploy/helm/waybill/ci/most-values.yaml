@@ -18,6 +18,7 @@ env: [{ name: WAYBILL_WORKER_CONCURRENCY, value: "16" }]
 podAnnotations: { a: b }
 affinity: { nodeAffinity: {} }
 topologySpreadConstraints: [{ maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway }]
+initContainers: [{ name: proxy, image: registry.example.com/proxy, restartPolicy: Always }]
 extraVolumes: [{ name: share, nfs: { server: files.example.com, path: /out } }]
 extraVolumeMounts: [{ name: share, mountPath: /mnt/share }]
 nodeSelector: { kubernetes.io/os: linux }

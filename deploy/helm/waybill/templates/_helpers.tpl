@@ -24,6 +24,9 @@ securityContext: {{ toJson .Values.podSecurityContext }}
 imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
 nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
+{{- with .Values.initContainers }}
+initContainers: {{ toJson . }}
+{{- end }}
 {{- end }}
 
 {{/* What all containers have in common. */}}
@@ -38,7 +41,7 @@ securityContext:
   capabilities: { drop: [ALL] }
 {{- end }}
 
-{{/* The volumes of all pods. 288 is the mode 0440: Waybill refuses a secret with Kubernetes' default, 0644. */}}
+{{/* The volumes of all pods. 288 is the mode 0440: Waybill refuses a partner's key with Kubernetes' default, 0644. */}}
 {{- define "waybill.volumes" -}}
 - { name: tmp, emptyDir: {} }
 {{- range $index, $name := .Values.secrets }}

@@ -145,6 +145,7 @@ impl Operation for AcceptLoss {
         };
         let (before, after) = (store::read_hold(pool).await?, store::hold_after(pool, &acceptance).await?);
         let effect = database::effect(pool, &before, &after).await?;
+        let warning = database::warning(pool, &acceptance).await?;
         let (outcome, recorded, will) = if self.dry_run {
             ("DryRun", "Nothing was written.".to_owned(), "would")
         } else {
@@ -157,7 +158,8 @@ impl Operation for AcceptLoss {
                 format!(" {} {will} count as not replaced in the lost time.", words::counted(keys, "undelivered key"))
             }
         };
-        let sentence = format!("{recorded} {sent} {will} be sent.{undelivered}{}", effect.automation.summary());
+        let sentence =
+            format!("{warning}{recorded} {sent} {will} be sent.{undelivered}{}", effect.automation.summary());
         Ok(Done::new(outcome, sentence, Acceptance { job, effect }))
     }
 }

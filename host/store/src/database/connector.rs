@@ -4,6 +4,7 @@
 //! here, before each connection is taken from it.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -26,6 +27,7 @@ pub(crate) struct Connector {
     pub pool: PgPool,
     login: Arc<Login>,
     known: Mutex<Known>,
+    was_refused: AtomicBool,
 }
 
 #[derive(Clone)]
@@ -39,7 +41,7 @@ struct Known {
 impl Connector {
     pub fn new(pool: PgPool, login: Login, secrets: Secrets, servers: Servers) -> Self {
         let known = Known { secrets: Some(secrets), servers: Arc::new(servers) };
-        Self { pool, login: Arc::new(login), known: Mutex::new(known) }
+        Self { pool, login: Arc::new(login), known: Mutex::new(known), was_refused: false.into() }
     }
 
     /// A connector for one connection outside this pool, which is opened when it is asked for.
@@ -53,7 +55,7 @@ impl Connector {
             .idle_timeout(None)
             .acquire_timeout(self.pool.options().get_acquire_timeout())
             .connect_lazy_with((*self.pool.connect_options()).clone());
-        Self { pool, login: Arc::clone(&self.login), known: Mutex::new(known.clone()) }
+        Self { pool, login: Arc::clone(&self.login), known: Mutex::new(known.clone()), was_refused: false.into() }
     }
 
     /// The longest wait for a connection. It leaves time to try every server.
@@ -66,6 +68,17 @@ impl Connector {
     }
 
     pub async fn acquire(&self) -> Result<PoolConnection<Postgres>, sqlx::Error> {
+        let acquired = self.acquire_at_primary().await;
+        self.was_refused.store(acquired.as_ref().is_err_and(servers::is_refusal), Ordering::Relaxed);
+        acquired
+    }
+
+    /// True if the server refused the login when a connection was last asked for.
+    pub fn was_refused(&self) -> bool {
+        self.was_refused.load(Ordering::Relaxed)
+    }
+
+    async fn acquire_at_primary(&self) -> Result<PoolConnection<Postgres>, sqlx::Error> {
         let servers = self.refresh();
         if servers.only().is_none() {
             match tokio::time::timeout(PATIENCE, self.pool.acquire()).await {

@@ -169,10 +169,7 @@ async fn hand_over(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
         let name: String = sqlx::query_scalar("SELECT quote_ident(current_user)").fetch_one(&mut *connection).await?;
         sqlx::query(AssertSqlSafe(format!("GRANT waybill_owner TO {name}"))).execute(&mut *connection).await?;
     }
-    let create: bool = sqlx::query_scalar("SELECT has_schema_privilege('waybill_owner', 'public', 'CREATE')")
-        .fetch_one(&mut *connection)
-        .await?;
-    if !create {
+    if !owner_may_create(connection).await? {
         let logins: Vec<&str> = Role::ALL.iter().map(|role| role.login()).collect();
         let statement = format!(
             "REVOKE CREATE ON SCHEMA public FROM PUBLIC; \
@@ -181,9 +178,17 @@ async fn hand_over(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
             logins.join(", ")
         );
         sqlx::raw_sql(AssertSqlSafe(statement)).execute(&mut *connection).await?;
+        // A grant by someone who may not give it ends with only a warning.
+        if !owner_may_create(connection).await? {
+            return Err(sqlx::Error::InvalidArgument("it may not grant CREATE on the schema public".to_owned()));
+        }
     }
     sqlx::query("SET ROLE waybill_owner").execute(&mut *connection).await?;
     Ok(())
+}
+
+async fn owner_may_create(connection: &mut PgConnection) -> Result<bool, sqlx::Error> {
+    sqlx::query_scalar("SELECT has_schema_privilege('waybill_owner', 'public', 'CREATE')").fetch_one(connection).await
 }
 
 /// Versions that the database has already.

@@ -210,6 +210,12 @@ impl Pool {
         !self.writes.is_empty()
     }
 
+    /// True if the database refused the pool's latest login, and does so again now.
+    pub async fn is_locked_out(&self) -> bool {
+        self.cache.connector.was_refused()
+            && self.lend(Arc::clone(&self.cache)).await.is_err_and(|error| servers::is_refusal(&error))
+    }
+
     pub(crate) fn witness(&self) -> Option<&Witness> {
         self.witness.get()
     }

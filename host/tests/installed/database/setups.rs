@@ -64,6 +64,9 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
     assert!(logins == installation.read("first")? && logins.lines().count() == 7);
     assert!(logins.lines().all(|line| !server.log().contains(line.split_once('=').unwrap().1)));
     assert!(server.log().contains("GRANT waybill_owner TO boss") && !server.log().contains("TO CURRENT_USER"));
+    installation
+        .run(&format!("waybill migrate --admin-url 'postgres://boss@localhost:{port}/postgres?password=a+b'"))
+        .says(1, &["must own the database"]);
     // This password has what a literal must escape.
     let plain = r#"export WAYBILL_PASSWORD_API="o'k\ay"; echo $DB >admin"#;
     installation.ok(&format!(

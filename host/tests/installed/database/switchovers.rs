@@ -8,10 +8,9 @@ const TRUST_THE_STANDBY: &str =
     "waybill database accept --all --standing --fences-intact --lost 'nothing: the standby is synchronous'";
 const LISTENERS: &str =
     "psql $DB -Atc \"SELECT count(*) || ' listen' FROM pg_stat_activity WHERE query LIKE 'LISTEN %'\"";
-/// Gives the worker's login a new password, as an agent does, and ends the sessions that have used the old one. It also
+/// Gives the worker's login a new password in the database, and ends the sessions that have used the old one. It also
 /// ends those that queries have kept.
-const ROTATE: &str = "echo \"it's new\" >new; mv new worker
-    waybill migrate --admin-url $DB --passwords-from-env
+const ROTATE: &str = "waybill migrate --admin-url $DB --passwords-from-env
     psql $DB -c \"SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity
                   WHERE usename = 'waybill_worker' OR application_name = 'waybill-source'\"";
 
@@ -56,8 +55,11 @@ async fn a_host_goes_on_through_a_switchover_and_a_new_password_and_is_held_afte
     upload.open();
     api_host.becomes(&during, "Completed").await?;
     api_host.until(LISTENERS, "2 listen").await?;
-    api_host.ok(&format!("{files}; {ROTATE}"));
+    api_host.ok(&format!("{files}; echo \"it's new\" >new; WAYBILL_PASSWORD_WORKER_FILE=new {ROTATE}"));
+    api_host.until("waybill doctor", "cannot log in to the database as waybill_worker").await?;
+    api_host.ok("mv new worker");
     api_host.delivered("after").await?;
+    api_host.until("waybill doctor | grep -c 'cannot log in' | sed 's/^0$/mended/'", "mended").await?;
     api_host.until(LISTENERS, "2 listen").await?;
     api_host.run("WAYBILL_PASSWORD_WORKER=old waybill serve --roles worker").says(1, &["password authentication"]);
     assert_eq!(api_host.server.read("/after.csv").unwrap(), b"standby\r\ntrue\r\n");
@@ -68,6 +70,7 @@ async fn a_host_goes_on_through_a_switchover_and_a_new_password_and_is_held_afte
 
     // The standby misses a delivery. Whatever was accepted in advance, the host's witness shows that.
     pair.cut_off_standby().await?;
+    api_host.run(&format!("{TRUST_THE_STANDBY} --dry-run")).says(0, &["waits for no standby"]);
     api_host.run(TRUST_THE_STANDBY).says(0, &["waits for no standby"]);
     api_host.delivered("lost").await?;
     assert!(api_host.server.collect("/lost.csv"));

@@ -139,6 +139,10 @@ async fn config_check_lists_all_faults_without_a_secret_and_without_a_connection
     std::fs::write(acme.path("waybill.toml"), configuration)?;
     acme.ok("rm -rf password data");
     acme.run(CHECK).says(0, &["Found no fault in waybill.toml and 1 bundle. Secrets were not checked"]);
+    acme.run(&format!("export WAYBILL_HTTP_LISTN=1; {CHECK}")).says(0, &["sets no key", "WAYBILL_HTTP_LISTN"]);
+    acme.run(&format!("export WAYBILL_LOG_FILTER=debgu; {CHECK}")).says(4, &["\"debgu\" is no level"]);
+    acme.run(&format!("export WAYBILL_PASSWORD_API_FILE=absent; {CHECK} --secrets"))
+        .says(4, &["WAYBILL_PASSWORD_API_FILE"]);
 
     let lists = |faults: &Value, expected: &[&str]| {
         let faults = faults.as_array().unwrap();

@@ -69,6 +69,7 @@ fn of_findings(incident: &Incident, check: &str, console: &ConsoleAddress) -> (S
     let title = match check {
         "needs_attention" => "Deliveries wait until somebody fixes their destination".to_owned(),
         "bundles" => "A host has refused a bundle".to_owned(),
+        "logins" => "The database refuses a host's login".to_owned(),
         "reload" => "A host has not reloaded its configuration".to_owned(),
         "oldest_queued" | "unserved" => "Jobs are due and do not start".to_owned(),
         "small_export" => "An export waits for an approval".to_owned(),
