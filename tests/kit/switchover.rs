@@ -79,6 +79,23 @@ impl Pair {
         Ok(self.standby)
     }
 
+    /// Like `fail_over`, but after `meanwhile` the former primary starts again as a primary, as after a reboot. Returns
+    /// it and the new primary.
+    pub async fn fail_over_and_reboot(
+        self,
+        meanwhile: impl AsyncFnOnce() -> anyhow::Result<()>,
+    ) -> anyhow::Result<(Server, Server)> {
+        let Self { primary: former, standby: promoted, .. } = self;
+        for server in [&former, &promoted] {
+            set(server, "synchronous_standby_names", "").await?;
+        }
+        let former = former.restart(async |_| {
+            promote(&promoted).await?;
+            meanwhile().await
+        });
+        Ok((Box::pin(former).await?, promoted))
+    }
+
     /// The logins, other than the superuser's, that have a session at the standby.
     pub async fn logins_at_standby(&self) -> anyhow::Result<Vec<String>> {
         let mut connection = self.standby.maintenance().await?;

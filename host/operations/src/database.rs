@@ -241,15 +241,27 @@ fn named(items: &[String]) -> String {
     }
 }
 
-/// A sentence if an acceptance in advance is unsafe at this server, with a space behind it. Otherwise it is empty.
-pub async fn warning(pool: &Pool, acceptance: &LossAcceptance) -> Result<&'static str, OperationError> {
-    if acceptance.of != (LossOf::All { standing: true }) || store::waits_for_standby(pool).await? {
-        return Ok("");
+/// Sentences on what speaks against an acceptance, each with a space behind it. To say that failovers lose nothing is
+/// refused if this one is known to have lost a delivery.
+pub async fn warnings(pool: &Pool, acceptance: &LossAcceptance) -> Result<String, OperationError> {
+    let LossOf::All { standing } = acceptance.of else { return Ok(String::new()) };
+    let (forgotten, mut warnings) = (store::forgotten_deliveries(pool).await?, String::new());
+    if !forgotten.is_empty() {
+        let known = format!("a host was cleared to publish {}, and the database has forgotten that", named(&forgotten));
+        if standing && acceptance.fences_intact {
+            let text = format!(
+                "commits were lost: {known}. Nothing was recorded. Settle the jobs that were delivered with \
+                 `waybill job reconcile`, and accept the loss without --standing"
+            );
+            return Err(OperationError::conflict("DeliveryForgotten", Message::new(text)));
+        }
+        warnings = format!("Warning: {known}. Other deliveries may be forgotten too. ");
     }
-    Ok(
-        "Warning: this server waits for no standby (synchronous_standby_names is empty), so a failover may lose commits \
-        and send files twice. Make the standby synchronous. ",
-    )
+    if standing && !store::waits_for_standby(pool).await? {
+        warnings += "Warning: this server waits for no standby (synchronous_standby_names is empty), so a failover may \
+                     lose commits and send files twice. Make the standby synchronous. ";
+    }
+    Ok(warnings)
 }
 
 /// Records what was lost, and says what follows from it.

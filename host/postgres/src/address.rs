@@ -75,7 +75,12 @@ pub fn parse(text: &str, login: Option<&str>) -> Result<Address, AddressError> {
 /// Reads the URL of a database that queries read.
 pub fn parse_source(text: &str) -> Result<Address, AddressError> {
     let (hosts, parameters) = split(text)?;
-    read(hosts, &parameters, None)
+    let mut address = read(hosts, &parameters, None)?;
+    // psql takes any server. After a switchover that would be a standby, which may still lack the last rows of a period.
+    if address.servers.len() > 1 && parameters.get("target_session_attrs").is_none() {
+        address.target = Target::Primary;
+    }
+    Ok(address)
 }
 
 /// Where one server's database is, without user and password.

@@ -143,7 +143,7 @@ pub use replacements::standing_orders::{
 pub use replacements::unsent_deliveries::{UnsentDelivery, unsent_deliveries};
 pub use restores::accept_loss::{LossAcceptance, LossAcceptanceOutcome, LossOf, accept_loss};
 pub use restores::close_held::close_held;
-pub use restores::database_state::{DatabaseState, HeldBack, database_state, waits_for_standby};
+pub use restores::database_state::{DatabaseState, HeldBack, database_state, forgotten_deliveries, waits_for_standby};
 pub use restores::declare_restore::declare_restore;
 pub use restores::hold::{
     CounterInHold, HeldJob, Hold, OrderInHold, RowsInHold, hold_after, installation_is_held, read_hold,

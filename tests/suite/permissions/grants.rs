@@ -76,6 +76,7 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("_sqlx_migrations", ALL, ""),
     ("migration_compatibility", ALL, ""),
     ("event_timelines", &[Api], ""),
+    ("forgotten_fences", &[Corrector], ""),
     ("hosts", ALL, ""),
     ("export_jobs", BUT_DISPATCHER, ""),
     ("export_jobs", &[Dispatcher], "id tenant_id status destination_id priority"),

@@ -145,7 +145,7 @@ impl Operation for AcceptLoss {
         };
         let (before, after) = (store::read_hold(pool).await?, store::hold_after(pool, &acceptance).await?);
         let effect = database::effect(pool, &before, &after).await?;
-        let warning = database::warning(pool, &acceptance).await?;
+        let warnings = database::warnings(pool, &acceptance).await?;
         let (outcome, recorded, will) = if self.dry_run {
             ("DryRun", "Nothing was written.".to_owned(), "would")
         } else {
@@ -159,7 +159,7 @@ impl Operation for AcceptLoss {
             }
         };
         let sentence =
-            format!("{warning}{recorded} {sent} {will} be sent.{undelivered}{}", effect.automation.summary());
+            format!("{warnings}{recorded} {sent} {will} be sent.{undelivered}{}", effect.automation.summary());
         Ok(Done::new(outcome, sentence, Acceptance { job, effect }))
     }
 }

@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const SEARCH_AGAIN: Duration = Duration::from_millis(200);
 
 pub(crate) struct Connector {
-    /// Each of its new connections must pass [`servers::require`].
+    /// Each of its new connections must pass [`servers::Requirement::check`].
     pub pool: PgPool,
     login: Arc<Login>,
     known: Mutex<Known>,
@@ -47,9 +47,9 @@ impl Connector {
     /// A connector for one connection outside this pool, which is opened when it is asked for.
     pub fn apart(&self) -> Self {
         let known = self.known();
-        let target = known.servers.target;
+        let requirement = known.servers.requirement();
         let pool = PgPoolOptions::new()
-            .after_connect(move |connection, _| Box::pin(servers::require(connection, target)))
+            .after_connect(move |connection, _| Box::pin(requirement.check(connection)))
             .max_connections(1)
             .max_lifetime(None)
             .idle_timeout(None)
@@ -64,7 +64,7 @@ impl Connector {
         if servers.only().is_some() {
             return one;
         }
-        one + PATIENCE + servers.all.iter().map(|_| servers.within).sum::<Duration>()
+        one + PATIENCE + 2 * servers.within
     }
 
     pub async fn acquire(&self) -> Result<PoolConnection<Postgres>, sqlx::Error> {

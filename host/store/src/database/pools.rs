@@ -104,8 +104,8 @@ fn boxed(
 async fn open(login: Login, options: &ConnectOptions, checks_pooler: bool) -> Result<Pool, sqlx::Error> {
     let secrets = login.secrets()?;
     let servers = login.servers(&secrets)?;
-    let (role, statement_timeout, target, within) =
-        (login.role, options.statement_timeout, servers.target, servers.within);
+    let (role, statement_timeout, requirement, within) =
+        (login.role, options.statement_timeout, servers.requirement(), servers.within);
     let settings = if let Some(only) = servers.only().filter(|_| !checks_pooler) {
         only.clone()
     } else {
@@ -122,7 +122,7 @@ async fn open(login: Login, options: &ConnectOptions, checks_pooler: bool) -> Re
         .after_connect(move |connection, _| {
             let witness = shared.get().cloned();
             Box::pin(async move {
-                servers::require(connection, target).await?;
+                requirement.check(connection).await?;
                 prepare_session(connection, role, statement_timeout, witness).await
             })
         })

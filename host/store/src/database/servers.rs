@@ -1,10 +1,20 @@
-//! Finds the primary among the servers of an address. They are tried in their order, as psql does it.
+//! Finds the primary among the servers of an address.
+//!
+//! After a failover, the former primary can start again as a primary, with jobs that its successor has delivered since.
+//! So all servers are asked, the one with the latest timeline is taken, and a process never returns to an earlier one.
 
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection as _, Executor as _, PgConnection, Row as _};
-use waybill_postgres::{Address, Target};
+use waybill_postgres::{Address, Target, place};
+
+const FORMER: &str = "this server is a former primary, which another has succeeded; stop it, or make it a standby";
+
+/// The latest timeline that this process has seen, by the identifier of each database system.
+static LATEST_TIMELINES: Mutex<BTreeMap<i64, i64>> = Mutex::new(BTreeMap::new());
 
 /// The servers of one address, each with all that a login needs.
 pub(crate) struct Servers {
@@ -12,6 +22,21 @@ pub(crate) struct Servers {
     pub target: Target,
     /// The time for a connection to one of them.
     pub within: Duration,
+}
+
+/// What each new connection must find at its server.
+#[derive(Clone, Copy)]
+pub(crate) struct Requirement {
+    target: Target,
+    has_rivals: bool,
+}
+
+/// What tells one primary from another. Two names of one server give the same.
+#[derive(PartialEq, Eq)]
+struct Identity {
+    system: i64,
+    timeline: i64,
+    started_at: String,
 }
 
 impl Servers {
@@ -30,38 +55,98 @@ impl Servers {
         self.all.first().filter(|_| self.all.len() == 1)
     }
 
-    /// Tries each server once, and returns the first that will do with a connection to it. A refusal ends the search.
+    pub fn requirement(&self) -> Requirement {
+        Requirement { target: self.target, has_rivals: self.only().is_none() }
+    }
+
+    /// Tries all servers at once, and returns the primary with a connection to it.
     pub async fn reach(&self) -> Result<(&PgConnectOptions, PgConnection), sqlx::Error> {
-        let mut failures = Vec::new();
-        for server in &self.all {
-            let late = |_| Err(sqlx::Error::InvalidArgument("it did not answer in time".to_owned()));
-            match tokio::time::timeout(self.within, Box::pin(connect(server, self.target))).await.unwrap_or_else(late) {
-                Ok(connection) => return Ok((server, connection)),
-                Err(error) if self.only().is_some() || is_refusal(&error) => return Err(error),
-                Err(error) => failures.push(format!("{}: {error}", waybill_postgres::place(server))),
+        let tries = futures::future::join_all(self.all.iter().map(|server| Box::pin(self.connect(server)))).await;
+        let (mut primaries, mut failures, mut refusal) = (Vec::new(), Vec::new(), None);
+        for (server, tried) in self.all.iter().zip(tries) {
+            match tried {
+                Ok((connection, identity)) => primaries.push((server, connection, identity)),
+                Err(error) if self.only().is_some() || is_refusal(&error) => refusal = refusal.or(Some(error)),
+                Err(error) => failures.push(format!("{}: {error}", place(server))),
             }
         }
-        Err(sqlx::Error::InvalidArgument(format!("no server is a running primary: {}", failures.join("; "))))
+        primaries.sort_by_key(|(.., identity)| std::cmp::Reverse(identity.as_ref().map(|one| one.timeline)));
+        let mut primaries = primaries.into_iter();
+        let Some((server, connection, identity)) = primaries.next() else {
+            let none = || unusable(format!("no server is a running primary: {}", failures.join("; ")));
+            return Err(refusal.unwrap_or_else(none));
+        };
+        if identity.as_ref().is_some_and(Identity::is_superseded) {
+            return Err(unusable(format!("{}: {FORMER}", place(server))));
+        }
+        for (other, _, theirs) in primaries {
+            match identity.as_ref().zip(theirs.as_ref()) {
+                Some((ours, theirs)) if ours.system == theirs.system && ours.timeline > theirs.timeline => {
+                    tracing::error!(at = place(other), "{FORMER}");
+                }
+                _ if identity == theirs => {}
+                _ => {
+                    let both = format!("{} and {}", place(server), place(other));
+                    return Err(unusable(format!("{both} are both primaries; stop one, or take it out of the URL")));
+                }
+            }
+        }
+        Ok((server, connection))
+    }
+
+    async fn connect(&self, server: &PgConnectOptions) -> Result<(PgConnection, Option<Identity>), sqlx::Error> {
+        let connecting = async {
+            let mut connection = PgConnection::connect_with(server).await?;
+            let identity = self.requirement().identify(&mut connection).await?;
+            Ok((connection, identity))
+        };
+        let late = |_| Err(unusable("it did not answer in time".to_owned()));
+        tokio::time::timeout(self.within, connecting).await.unwrap_or_else(late)
     }
 }
 
-async fn connect(server: &PgConnectOptions, target: Target) -> Result<PgConnection, sqlx::Error> {
-    let mut connection = PgConnection::connect_with(server).await?;
-    require(&mut connection, target).await?;
-    Ok(connection)
+impl Requirement {
+    /// Fails unless this connection's server will do. A primary cannot become a standby without ending its sessions, so
+    /// asking once is enough.
+    pub async fn check(self, connection: &mut PgConnection) -> Result<(), sqlx::Error> {
+        match self.identify(connection).await? {
+            Some(identity) if identity.is_superseded() => Err(unusable(FORMER.to_owned())),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Checks the kind of the server. Its identity is read only if the address has other servers.
+    async fn identify(self, connection: &mut PgConnection) -> Result<Option<Identity>, sqlx::Error> {
+        const IDENTITY: &str = "SELECT system_identifier, \
+            ('x' || lpad(substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8), 16, '0'))::bit(64)::bigint, \
+            extract(epoch FROM pg_postmaster_start_time())::text FROM pg_control_system()";
+        if self.target == Target::Any {
+            return Ok(None);
+        }
+        let state = connection.fetch_one(Target::QUESTION).await?;
+        if let Some(why) = self.target.objection(state.try_get(0)?, state.try_get(1)?) {
+            return Err(unusable(why.to_owned()));
+        }
+        if !self.has_rivals {
+            return Ok(None);
+        }
+        let row = connection.fetch_one(IDENTITY).await?;
+        let identity = Identity { system: row.try_get(0)?, timeline: row.try_get(1)?, started_at: row.try_get(2)? };
+        let mut timelines = LATEST_TIMELINES.lock().unwrap_or_else(PoisonError::into_inner);
+        let latest = timelines.entry(identity.system).or_default();
+        *latest = identity.timeline.max(*latest);
+        Ok(Some(identity))
+    }
 }
 
-/// Fails unless this connection's server is of the kind that is asked for. A primary cannot become a standby without
-/// ending its sessions, so asking once is enough.
-pub(crate) async fn require(connection: &mut PgConnection, target: Target) -> Result<(), sqlx::Error> {
-    if target == Target::Any {
-        return Ok(());
+impl Identity {
+    fn is_superseded(&self) -> bool {
+        LATEST_TIMELINES.lock().unwrap_or_else(PoisonError::into_inner).get(&self.system) > Some(&self.timeline)
     }
-    let state = connection.fetch_one(Target::QUESTION).await?;
-    match target.objection(state.try_get(0)?, state.try_get(1)?) {
-        Some(why) => Err(sqlx::Error::InvalidArgument(why.to_owned())),
-        None => Ok(()),
-    }
+}
+
+fn unusable(why: String) -> sqlx::Error {
+    sqlx::Error::InvalidArgument(why)
 }
 
 /// True if the login, the database's name or a certificate was refused, which waiting does not mend.

@@ -79,6 +79,20 @@ pub async fn waits_for_standby(pool: &Pool) -> Result<bool, StoreError> {
     run!(pool, "waits_for_standby", query.fetch_one)
 }
 
+/// The deliveries that a host's witness shows to be forgotten, and of which no person has spoken yet. Each is named by
+/// its key, or by the id of its job if that is forgotten too.
+pub async fn forgotten_deliveries(pool: &Pool) -> Result<Vec<String>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::forgotten_deliveries
+           SELECT DISTINCT coalesce(job.delivery_key, fence.job_id::text) AS "name!"
+           FROM forgotten_fences AS fence
+           LEFT JOIN export_jobs AS job ON job.id = fence.job_id
+           WHERE fence.fenced_at >= ALL (SELECT recorded_at FROM accepted_losses WHERE job_id IS NULL)
+           ORDER BY 1"#
+    );
+    run!(pool, "forgotten_deliveries", query.fetch_all)
+}
+
 fn held_back(held: &BTreeMap<Status, i64>) -> HeldBack {
     held.iter().fold(HeldBack::default(), |sum, (status, jobs)| match status {
         Status::Queued => HeldBack { queued: sum.queued + jobs, ..sum },

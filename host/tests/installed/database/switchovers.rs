@@ -106,3 +106,56 @@ async fn after_a_failover_only_a_reader_that_has_seen_lost_events_loses_its_plac
     assert_eq!(ended_after(&api_host, &behind), ["second"]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_former_primary_that_starts_again_is_not_used() -> anyhow::Result<()> {
+    let (acme, pair) = Box::pin(SftpPartner::with_standby(&[KEEPS])).await?;
+    acme.ok(TRUST_THE_STANDBY);
+    acme.host().await?.stop();
+    let job = acme.create("pay");
+    let deliver = async || {
+        let host = acme.serve(&["acme"]).await?;
+        acme.becomes(&job, "Completed").await?;
+        host.stop();
+        Ok(())
+    };
+    let (_former, promoted) = Box::pin(pair.fail_over_and_reboot(deliver)).await?;
+    assert!(acme.server.collect("/pay.csv"));
+
+    // The former primary is first in the URL, and has the job as queued. This data directory has no witness.
+    let elsewhere = "export WAYBILL_DATA=elsewhere";
+    acme.run(&format!("{elsewhere}; waybill database show")).says(0, &["timeline   2", "is a former primary"]);
+    acme.run(&format!("{elsewhere}; waybill job cancel pay --reason late")).says(4, &["TooLate"]);
+    let host = acme.start(&format!("{elsewhere}; exec waybill serve"))?;
+    host.logs("the bundle is served").await?;
+    acme.delivered("next").await?;
+
+    // The host does not return to it, even when there is no other.
+    promoted.stop().await?;
+    host.logs("/acme: this server is a former primary").await?;
+    assert_eq!(["pay", "next"].map(|key| acme.publishes(key)), [1; 2]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn who_ends_a_hold_is_told_of_a_delivery_that_a_witness_shows_to_be_forgotten() -> anyhow::Result<()> {
+    let (acme, pair) = Box::pin(SftpPartner::with_standby(&[KEEPS])).await?;
+    acme.host().await?.stop();
+    let job = acme.create("pay");
+    pair.cut_off_standby().await?;
+    let host = acme.serve(&["acme"]).await?;
+    acme.becomes(&job, "Completed").await?;
+    assert!(acme.server.collect("/pay.csv"));
+    let _primary = Box::pin(pair.fail_over()).await?;
+
+    host.logs("has forgotten a delivery").await?;
+    acme.run(TRUST_THE_STANDBY).says(4, &["DeliveryForgotten", "cleared to publish pay,"]);
+    let accept = "waybill database accept --all --lost asked";
+    acme.run(&format!("{accept} --dry-run")).says(0, &["cleared to publish pay,", "1 job would be sent"]);
+    acme.ok("waybill job reconcile pay --outcome completed --reason asked --evidence ticket");
+    acme.run(accept).says(0, &["0 jobs will be sent"]);
+    acme.ok(TRUST_THE_STANDBY).omits(&["cleared to publish"]);
+    acme.delivered("next").await?;
+    assert_eq!(acme.publishes("pay"), 1);
+    Ok(())
+}

@@ -38,7 +38,9 @@ async fn a_file_that_failed_was_rejected_or_refused_needs_a_person_until_it_is_d
     api_host.until("waybill doctor", "PROBLEM contradiction").await?;
     api_host.until("waybill doctor", "acme: rejected").await?.says(4, &["PROBLEM undelivered", "acme: failed (job"]);
     are_open(&api_host, &["failed", "refused", "rejected"]);
-    api_host.run("waybill status").says(4, &["Disputed: refused.csv for acme. The partner refused this file"]);
+    // The watcher puts the cause into words in its next round.
+    let disputed = "Disputed: refused.csv for acme. The partner refused this file";
+    api_host.until("waybill status", disputed).await?.says(4, &[]);
     api_host.admin.get("/v1/concerns").is(200, &["undelivered", "contradiction"]);
     receiver.logs("refused.csv").await?;
 
