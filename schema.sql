@@ -994,6 +994,19 @@ ALTER TABLE findings ADD CONSTRAINT findings_pkey PRIMARY KEY (check_name, subje
 ALTER TABLE findings ADD CONSTRAINT findings_incident_id_fkey FOREIGN KEY (incident_id) REFERENCES incidents(id);
 GRANT SELECT ON findings TO waybill_api, waybill_reader;
 
+-- Publish fences that a host saw committed, and that the database lacks. Each host knows only its latest one.
+-- Append-only; written by present_witness.
+CREATE TABLE forgotten_fences (
+    -- The attempt that was cleared to publish.
+    attempt_id uuid NOT NULL,
+    -- Its job, which the database may have forgotten too.
+    job_id uuid NOT NULL,
+    -- When it was cleared. A later acceptance for all jobs covers it.
+    fenced_at timestamp with time zone NOT NULL
+);
+ALTER TABLE forgotten_fences ADD CONSTRAINT forgotten_fences_pkey PRIMARY KEY (attempt_id);
+GRANT SELECT ON forgotten_fences TO waybill_corrector;
+
 -- Processes of the installation, with their last sign of life.
 CREATE TABLE hosts (
     -- Unique to a process: host name, process id and start.
@@ -5838,18 +5851,21 @@ BEGIN
     person := regexp_replace(split_part(spelt, '@', 1), '^.*\\|(?<=.)\+.*$|[[:space:]._-]', '', 'g');
 END $_$;
 
--- Takes a publish fence that a host saw committed. If the database has forgotten it, records a restore and answers
--- true.
+-- Takes a publish fence that a host saw committed. If the database has forgotten it, records that, and a restore unless
+-- all jobs are held already. Answers true if that is new.
 CREATE FUNCTION public.present_witness(job uuid, attempt uuid, fenced_at timestamp with time zone) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'pg_temp'
     AS $$
 BEGIN
     IF EXISTS (SELECT FROM public.export_jobs WHERE id = job AND attempt_id = attempt AND publish_intended_at IS NOT NULL)
-       -- A person has spoken of the loss since, or is about to.
-       OR EXISTS (SELECT FROM public.accepted_losses WHERE job_id IS NULL AND recorded_at > fenced_at)
-       OR public.installation_is_held() THEN
+       -- A person has spoken of the loss since.
+       OR EXISTS (SELECT FROM public.accepted_losses WHERE job_id IS NULL AND recorded_at > fenced_at) THEN
         RETURN false;
+    END IF;
+    INSERT INTO public.forgotten_fences VALUES (attempt, job, present_witness.fenced_at) ON CONFLICT DO NOTHING;
+    IF public.installation_is_held() THEN
+        RETURN FOUND;
     END IF;
     INSERT INTO public.restores (statement, declared_by)
     VALUES (format('job %s was cleared to publish at %s, and the database has no record of it', job, fenced_at), session_user);
