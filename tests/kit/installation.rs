@@ -2,13 +2,14 @@
 #![expect(clippy::unwrap_used, reason = "a panic is the failed test")]
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::Context as _;
 
-use crate::{CommandOutput, Database, Process, Sshd, program, repository};
+use crate::in_process_host::compiled;
+use crate::{CommandOutput, Database, Process, Sshd, program};
 
 /// All that is on the PATH beside the program.
 const TOOLS: [&str; 13] =
@@ -36,6 +37,10 @@ impl Installation {
         for tool in TOOLS {
             symlink(Path::new("/usr/bin").join(tool), installation.path("bin").join(tool))?;
         }
+        // Otherwise each `partner add` would compile the built-in plugins again.
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(compiled())?;
+        fs::create_dir_all(installation.path(".cache/waybill"))?;
+        symlink(compiled(), installation.path(".cache/waybill/compiled"))?;
         Ok(installation)
     }
 
@@ -46,7 +51,7 @@ impl Installation {
             ("WAYBILL_DATABASE_URL", database.url()),
             ("DB", database.url()),
             ("WAYBILL_AS", "rosa".to_owned()),
-            ("WAYBILL_PLUGIN_CACHE", repository().join("target/cache/waybill/compiled").display().to_string()),
+            ("WAYBILL_PLUGIN_CACHE", compiled().display().to_string()),
         ];
         Ok(installation)
     }

@@ -5,6 +5,8 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use sqlx::{ConnectOptions as _, Connection as _};
+use waybill_embedded::postgres::SUPERUSER;
 
 use crate::installation::ROWS;
 use crate::nats::NatsServer;
@@ -24,7 +26,7 @@ pub const REUSED: &str = "names_reused = true\noverwrites_last = 'their mail'";
 /// The options that a person's decision requires.
 pub const DECIDED: &str = "--reason asked --evidence ticket";
 
-/// A configuration with short intervals.
+/// A configuration with short intervals. The doctor's checks cost the database more than all the rest, so they are rarer.
 const IMPATIENT: &str = "
 plugins = { every_seconds = 1 }
 worker = { lease_seconds = 60, renew_seconds = 1, first_backoff_seconds = 1, longest_backoff_seconds = 1 }
@@ -32,7 +34,7 @@ dispatcher = { poll_milliseconds = 100 }
 recovery = { every_seconds = 1 }
 reconciler = { every_seconds = 1, first_wait_seconds = 1, longest_wait_seconds = 1 }
 sweeper = { every_seconds = 1 }
-watcher = { every_seconds = 1, checks_every_seconds = 2, quiet_seconds = 1 }
+watcher = { every_seconds = 1, checks_every_seconds = 20, quiet_seconds = 1 }
 ";
 
 /// A migrated [`Installation`] with the partner `acme`, whose in-process server can hold, refuse or collect at a chosen
@@ -115,6 +117,11 @@ impl SftpPartner {
         self.edit("waybill.toml", "lease_seconds = 60", "lease_seconds = 4");
     }
 
+    /// For a test that waits for messages about the doctor's findings.
+    pub fn frequent_checks(&self) {
+        self.edit("waybill.toml", "checks_every_seconds = 20", "checks_every_seconds = 2");
+    }
+
     /// From now on the partner's server is looked at only when a person asks.
     pub fn no_looks(&self) {
         self.edit("waybill.toml", "wait_seconds = 1", "wait_seconds = 3600");
@@ -154,8 +161,10 @@ impl SftpPartner {
 
     /// Repeats a command until it says this.
     pub async fn until(&self, script: &str, text: &str) -> anyhow::Result<CommandOutput> {
+        let mut pause = Duration::from_millis(200);
         let said = wait::until(text, async || {
-            tokio::time::sleep(Duration::from_millis(200)).await;
+            tokio::time::sleep(pause).await;
+            pause = Duration::from_millis(400);
             Ok(Some(self.run(script)).filter(|ran| ran.said.contains(text)))
         });
         said.await.with_context(|| self.run(script).said)
@@ -169,13 +178,30 @@ impl SftpPartner {
     /// Waits for this state, and fails at once at another that is final.
     pub async fn becomes(&self, job: &str, state: &str) -> anyhow::Result<()> {
         let reached = wait::until(state, async || {
-            tokio::time::sleep(Duration::from_millis(200)).await;
+            self.pause_until_moved(job, state).await;
             let story = self.ok(&format!("waybill job explain {job} --json")).json();
             let now = story["state"].as_str().unwrap();
             anyhow::ensure!(now == state || !(now == "Completed" || now.starts_with("Failed")), "not {state}");
             Ok((now == state).then_some(()))
         });
         reached.await.with_context(|| self.explain(job).said)
+    }
+
+    /// Pauses between two explanations, each of which costs about as much as a delivery. For two seconds at most, it also
+    /// waits while the job's row shows that it is under way, and not yet in this state.
+    async fn pause_until_moved(&self, job: &str, state: &str) {
+        const UNDER_WAY: &str = "SELECT EXISTS (SELECT FROM export_jobs WHERE $1 IN (id::text, delivery_key) \
+            AND status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown') AND NOT starts_with($2, status))";
+        let watching = async {
+            let mut connection = self.database.options(SUPERUSER).connect().await?;
+            while sqlx::query_scalar(UNDER_WAY).bind(job).bind(state).fetch_one(&mut connection).await? {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+            connection.close().await
+        };
+        // The test may have stopped or replaced this server. Then only the pause remains.
+        let watching = tokio::time::timeout(Duration::from_secs(2), watching);
+        let (_watched, ()) = tokio::join!(watching, tokio::time::sleep(Duration::from_millis(200)));
     }
 
     pub async fn delivered(&self, key: &str) -> anyhow::Result<String> {

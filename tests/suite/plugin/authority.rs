@@ -55,7 +55,7 @@ impl Journal for Record {
 impl Rehearsal {
     async fn start(limits: &str) -> anyhow::Result<Self> {
         let server = SftpServer::start(Behaviour::default()).await?;
-        let partners = Partners::new()?;
+        let partners = Partners::sharing_the_cache()?;
         partners.bundle("bad", "misbehaving-builder", "misbehaving-destination", limits)?;
         let toml =
             destination_of("bad", server.port(), server.host_key()).replace("user = 'waybill'", "user = 'partner'");

@@ -20,7 +20,7 @@ fn rows() -> String {
 
 #[tokio::test]
 async fn plg_03_a_row_stream_that_a_guest_takes_for_ended_makes_no_file() -> anyhow::Result<()> {
-    let partners = Partners::new()?;
+    let partners = Partners::sharing_the_cache()?;
     partners.bundle("one", "misbehaving-builder", "misbehaving-destination", "")?;
     let bundle = partners.load_only().await?;
     let lost: fn() -> SourceError = || SourceError::Lost { query: rows(), row: 5000, why: "reset".to_owned() };
@@ -50,7 +50,7 @@ async fn plg_03_a_row_stream_that_a_guest_takes_for_ended_makes_no_file() -> any
 
 #[tokio::test]
 async fn plg_03_a_guest_that_ends_at_a_fault_of_the_host_is_not_blamed_for_it() -> anyhow::Result<()> {
-    let partners = Partners::new()?;
+    let partners = Partners::sharing_the_cache()?;
     partners.bundle("one", "misbehaving-builder", "misbehaving-destination", "")?;
     let bundle = partners.load_only().await?;
     // It panics where it is not given another handle.
@@ -96,7 +96,7 @@ impl Rows for SingleRows {
 #[tokio::test]
 async fn plg_03_a_builder_that_takes_a_short_batch_for_the_end_makes_no_file() -> anyhow::Result<()> {
     for (manifest, rows, whole) in [("", 2, false), ("", 1, true), ("[builder]\nreads_all = false\n", 2, true)] {
-        let partners = Partners::new()?;
+        let partners = Partners::sharing_the_cache()?;
         partners.bundle("one", "misbehaving-builder", "misbehaving-destination", manifest)?;
         let bundle = partners.load_only().await?;
         for hold in [&[][..], &[("hold", "yes")]] {
@@ -151,7 +151,7 @@ impl Rows for FreeingRows {
 
 #[tokio::test]
 async fn plg_03_a_spool_that_was_full_for_a_moment_makes_no_file_with_a_hole() -> anyhow::Result<()> {
-    let partners = Partners::new()?;
+    let partners = Partners::sharing_the_cache()?;
     partners.bundle("one", "misbehaving-builder", "misbehaving-destination", "")?;
     let bundle = partners.load_only().await?;
     let directory = tempfile::tempdir()?;

@@ -20,7 +20,7 @@ fn person() -> Batches {
 #[tokio::test]
 async fn plg_08_neither_a_failure_nor_a_trap_tells_what_a_guest_was_handed() -> anyhow::Result<()> {
     const SAID: &str = "the first row holds (a value) and (a value) and (a value) and (a value) and (a value)";
-    let partners = Partners::new()?;
+    let partners = Partners::sharing_the_cache()?;
     partners.bundle("one", "misbehaving-builder", "misbehaving-destination", "")?;
     let bundle = partners.load_only().await?;
     let quiet = destination(&bundle, &[("behaviour", "tell")], person());

@@ -13,6 +13,7 @@ use crate::http::console::browse;
 /// A partner whose export divides by zero until its table is corrected.
 async fn with_broken_export() -> anyhow::Result<SftpPartner> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.frequent_checks();
     acme.ok("psql $DB -c \"CREATE TABLE orders AS SELECT 'Ann Canary' AS name, 0 AS quantity\"");
     acme.set_query("SELECT name, 100 / quantity AS price FROM orders");
     // The tests' database does not sync, which would be a message too.

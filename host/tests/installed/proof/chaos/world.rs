@@ -45,6 +45,7 @@ impl World {
     pub async fn start(with_nats: bool) -> anyhow::Result<(Self, Machines)> {
         let (acme, postgres) = SftpPartner::with_postgres(&[]).await?;
         history::prepare(&acme);
+        acme.frequent_checks();
         let partner = Partner::start(&acme).await?;
         for (name, contract) in DESTINATIONS.into_iter().zip([KEEPS, COLLECTS, KEEPS]) {
             history::add_partner(&acme, name, &format!("{} {contract}", partner.login));
