@@ -44,12 +44,12 @@ async fn nothing_of_an_unreadable_answer_counts_until_the_bundle_can_read_it() -
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn answers_are_fetched_over_the_session_that_a_job_has_left() -> anyhow::Result<()> {
-    let acme = payments(&[KEEPS], "once", "").await?;
-    read_answers(&acme, "builtin = 'csv'\nname = 'out/*.csv'", BY_FILE)?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    read_answers(&acme, "builtin = 'csv'\nname = 'out/*.csv'", "delivery_column = 'file'\nresult_column = 'result'")?;
     let _host = acme.host().await?;
     acme.delivered("pay").await?;
-    answer(&acme, "first.csv", "file,row,result,reason\npay,1,ok,\n").await?;
-    answer(&acme, "second.csv", "file,row,result,reason\npay,2,ok,\n").await?;
+    answer(&acme, "first.csv", "file,result\npay,ok\n").await?;
+    answer(&acme, "second.csv", "file,result\npay,accepted\n").await?;
 
     let session_of = |name: &str| {
         let opens = |operation: &Operation| matches!(operation, Operation::Open { path, .. } if path == name);

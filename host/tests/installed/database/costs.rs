@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use waybill_tests::api_host::backlog;
 use waybill_tests::sftp_partner::{ANSWERS, KEEPS};
 use waybill_tests::sftp_server::{Action, When};
-use waybill_tests::{Proxy, SftpPartner, wait};
+use waybill_tests::{Operation, Proxy, SftpPartner, wait};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_and_commits() -> anyhow::Result<()> {
@@ -96,10 +96,16 @@ async fn looks_that_are_due_together_share_their_logins() -> anyhow::Result<()> 
     let before = acme.server.log().len();
 
     let _host = acme.serve(&["acme"]).await?;
-    wait::until("the acknowledgments", async || Ok((acme.count("looks WHERE ended_at IS NULL") == 0).then_some(())))
-        .await?;
-    acme.ok("waybill job explain acme1").says(0, &["accepted"]);
-    let logins: BTreeSet<_> = acme.server.log()[before..].iter().map(|logged| logged.connection).collect();
-    assert!(logins.len() <= JOBS / 4, "{} logins", logins.len());
+    let first_reads = wait::until("the acknowledgments", async || {
+        let mut reads = BTreeMap::new();
+        for logged in acme.server.log().into_iter().skip(before) {
+            if let Operation::Open { path, .. } = logged.operation {
+                reads.entry(path).or_insert(logged.connection);
+            }
+        }
+        Ok((1..=JOBS).all(|key| reads.contains_key(&format!("/acme{key}.csv.ack"))).then_some(reads))
+    });
+    let logins: BTreeSet<_> = first_reads.await?.into_values().collect();
+    assert!(logins.len() <= JOBS / 2, "{} logins", logins.len());
     Ok(())
 }

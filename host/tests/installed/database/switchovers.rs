@@ -59,7 +59,7 @@ async fn a_host_goes_on_through_a_switchover_and_a_new_password_and_is_held_afte
     api_host.until("waybill doctor", "cannot log in to the database as waybill_worker").await?;
     api_host.ok("mv new worker");
     api_host.delivered("after").await?;
-    api_host.until("waybill doctor | grep -c 'cannot log in' | sed 's/^0$/mended/'", "mended").await?;
+    api_host.until("[[ $(waybill doctor) = *'cannot log in'* ]] || echo mended", "mended").await?;
     api_host.until(LISTENERS, "2 listen").await?;
     api_host.run("WAYBILL_PASSWORD_WORKER=old waybill serve --roles worker").says(1, &["password authentication"]);
     assert_eq!(api_host.server.read("/after.csv").unwrap(), b"standby\r\ntrue\r\n");
