@@ -46,7 +46,7 @@ def write_secrets() -> None:
 
 
 def curl(url: str, *options: str) -> Callable[[Path], list[object]]:
-    command = ["curl", "-fsS", "--noproxy", "*", "--cacert", "certificate.pem", "-Z", "--parallel-max", 8, *options]
+    command = ["curl", "-fsS", "--noproxy", "*", "--cacert", "certificate.pem", *options]
     return lambda folder: [*command, "-T", "{" + ",".join(map(str, folder.iterdir())) + "}", url]
 
 
@@ -70,8 +70,9 @@ def proftpd() -> Iterator[Place]:
     Path("files").symlink_to(INBOX)
     with listening("proftpd", port, sys.executable, ROOT / "tests/servers/ftps_partner.py", port, "proftpd"):
         login = ["--password-file", "password", "--ca-file", "certificate.pem", "--sole-writer", "bench"]
-        send = curl(f"ftp://127.0.0.1:{port}/", "--ssl-reqd", "-u", f"ftp:{SECRET}")
-        yield Place([f"ftps://ftp@127.0.0.1:{port}", *login], "curl", send)
+        # With TLS 1.3, curl does not resume its session as this server demands.
+        send = curl(f"ftp://127.0.0.1:{port}/", "--ssl-reqd", "--tls-max", "1.2", "-u", f"ftp:{SECRET}")
+        yield Place([f"ftps://ftp@127.0.0.1:{port}", *login], "curl, one session", send)
 
 
 @contextmanager
@@ -89,7 +90,8 @@ def nginx() -> Iterator[Place]:
         }}""")
     with listening("nginx", port, SERVERS / "nginx/usr/sbin/nginx", "-p", here, "-c", "nginx.conf", "-e", "stderr"):
         api = ["--method", "PUT", "--delivered", 201, "--token-file", "password", "--ca-file", "certificate.pem"]
-        yield Place([f"https://127.0.0.1:{port}/{{key}}", *api], "curl", curl(f"https://127.0.0.1:{port}/"))
+        send = curl(f"https://127.0.0.1:{port}/", "--parallel", "--parallel-max", "8")
+        yield Place([f"https://127.0.0.1:{port}/{{key}}", *api], "curl, eight at a time", send)
 
 
 @contextmanager
@@ -123,7 +125,8 @@ def azurite() -> Iterator[Place]:
 def measure(rig: Rig, plan: Plan, title: str, place: Place) -> Figures:
     many, one = Path("many"), Path("one")
     files, mib = len(list(many.iterdir())), (one / "file").stat().st_size >> 20
-    for name, query in {"small": "SELECT * FROM small", "large": FILLER}.items():
+    kind = title.split(maxsplit=1)[0].lower()
+    for name, query in {f"{kind}-small": "SELECT * FROM small", f"{kind}-large": FILLER}.items():
         rows = ["--from", rig.url(), "--all-rows", "--sql", query]
         run(WAYBILL, "partner", "add", name, "--to", *place.options, *rows, "--no-input")
 
@@ -132,7 +135,7 @@ def measure(rig: Rig, plan: Plan, title: str, place: Place) -> Figures:
         return files / seconds
 
     def large() -> float:
-        rig.deliver(host, "large", 1, mib=mib)
+        rig.deliver(host, f"{kind}-large", 1, mib=mib)
         return rig.between("DeliveryAuthorized", "Finished")
 
     def speed(seconds: float) -> float:
@@ -140,7 +143,7 @@ def measure(rig: Rig, plan: Plan, title: str, place: Place) -> Figures:
 
     def turn() -> dict[str, float]:
         return {
-            "small": small(rig.deliver(host, "small", files)),
+            "small": small(rig.deliver(host, f"{kind}-small", files)),
             "small peer": small(timed(*place.send(many))),
             "large": speed(large()),
             "large peer": speed(timed(*place.send(one))),
@@ -165,5 +168,3 @@ def others(rig: Rig, plan: Plan) -> Figures:
     for title, server in servers.items():
         with server() as place:
             yield from measure(rig, plan, title, place)
-        for name in ("small", "large"):
-            rig.remove(name)

@@ -11,6 +11,8 @@ use flate2::{Compress, Compression, Crc, FlushCompress, Status};
 
 /// It has no time or system, so that equal content gives equal bytes.
 const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
+/// It takes a quarter less time than gzip's default of 6, and the file is at most a few percent larger.
+const LEVEL: Compression = Compression::new(5);
 const BLOCK_BYTES: usize = 256 << 10;
 /// How far back deflate can refer.
 const WINDOW_BYTES: usize = 32 << 10;
@@ -93,7 +95,7 @@ fn compress_all<'a>(mut blocks: impl Iterator<Item = Block<'a>>) -> io::Result<V
 impl Block<'_> {
     /// A block that is not full is the last one.
     fn compress(&self) -> io::Result<Vec<u8>> {
-        let mut deflate = Compress::new(Compression::default(), false);
+        let mut deflate = Compress::new(LEVEL, false);
         if !self.dictionary.is_empty() {
             deflate.set_dictionary(self.dictionary)?;
         }

@@ -2,6 +2,8 @@
 
 use std::io::{self, BufReader, Read, Write};
 
+use tokio::runtime::Handle;
+
 use crate::{Draft, SpoolError, SpoolFile};
 
 impl SpoolFile {
@@ -10,16 +12,16 @@ impl SpoolFile {
         BufReader::with_capacity(64 << 10, Reader { file: self.clone(), offset: 0 })
     }
 
-    /// Creates a new file in the same spool from what `fill` writes.
+    /// Creates a new file in the same spool from what `fill` writes. Another thread hashes and stores it meanwhile.
     pub fn derive(
         &self,
         limit_bytes: u64,
         fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> Result<SpoolFile, SpoolError> {
-        let mut writer = Writer { draft: self.spool.create(limit_bytes)?, failure: None };
+        let mut writer = Writer { draft: self.spool.create(limit_bytes)?, runtime: Handle::current(), failure: None };
         let filled = fill(&mut writer).map_err(|error| self.spool.error("converting", error));
         writer.failure.map_or(filled, Err)?;
-        tokio::runtime::Handle::current().block_on(writer.draft.finish())
+        writer.runtime.block_on(writer.draft.finish())
     }
 }
 
@@ -36,14 +38,15 @@ impl Read for Reader {
 
 struct Writer {
     draft: Draft,
+    runtime: Handle,
     /// The original error, kept because libraries wrap it in errors of their own.
     failure: Option<SpoolError>,
 }
 
 impl Write for Writer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.draft
-            .write_blocking(bytes)
+        self.runtime
+            .block_on(self.draft.write(bytes))
             .map_err(|error| io::Error::other(self.failure.get_or_insert(error).to_string()))?;
         Ok(bytes.len())
     }

@@ -80,19 +80,6 @@ impl Draft {
         Ok(())
     }
 
-    /// Like `write`, but blocks the caller's thread.
-    pub(crate) fn write_blocking(&mut self, bytes: &[u8]) -> Result<(), SpoolError> {
-        let mut rest = self.admit(bytes)?;
-        while self.fill(&mut rest) {
-            let State::Idle(mut stored) = std::mem::replace(&mut self.state, State::Spoilt) else {
-                return Err(self.spoilt("writing"));
-            };
-            let block = std::mem::replace(&mut self.block, std::mem::take(&mut stored.spare));
-            self.state = State::Idle(stored.append(&self.spool, block)?);
-        }
-        Ok(())
-    }
-
     /// Completes the file. Its size is read back from the file system, to detect a short write.
     pub async fn finish(mut self) -> Result<SpoolFile, SpoolError> {
         let stored = self.take_stored("finishing").await?;
@@ -202,10 +189,10 @@ mod tests {
         let spool = Spool::open(directory.path()).unwrap();
         for length in [0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 1, 3 * BLOCK_BYTES, 3 * BLOCK_BYTES + 7] {
             let content: Vec<u8> = (0..251).cycle().take(length).collect();
-            for (chunk, is_here) in [(1000, false), (usize::MAX, false), (1000, true), (usize::MAX, true)] {
+            for chunk in [1000, usize::MAX] {
                 let mut draft = spool.create(u64::MAX).unwrap();
                 for part in content.chunks(chunk) {
-                    if is_here { draft.write_blocking(part) } else { draft.write(part).await }.unwrap();
+                    draft.write(part).await.unwrap();
                 }
                 let (file, mut read) = (draft.finish().await.unwrap(), Vec::new());
                 assert_eq!(format!("{file:?}").contains("Memory"), length <= BLOCK_BYTES);
