@@ -57,7 +57,7 @@ large-object-check: ## A file of more than 5 GiB, in parts to MinIO. Needs micro
 scale-check: ## The pages that the frequent statements read at ten million jobs.
 	@tests/long.sh --run-ignored only store::large::
 
-bench: ## All of docs/reference/benchmarks.md, or some groups: ARGUMENTS="files rows". About 30 minutes.
+bench: ## All of docs/reference/benchmarks.md, or some groups: ARGUMENTS="files rows". About 35 minutes.
 	@tests/setup.sh
 	@tests/bench/run.sh $(ARGUMENTS)
 
