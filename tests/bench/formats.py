@@ -110,9 +110,9 @@ def files(rig: Rig, plan: Plan) -> Figures:
         got = plan.turns(turn)
     for name, work, against in [
         ("gzip", f"{count:,} rows as gzipped CSV", "COPY piped through `gzip`"),
-        ("zip", "the same in a ZIP archive", "COPY piped through `zip`"),
-        ("openpgp", "the same, signed and encrypted but not compressed", "COPY piped through `gpg -z0 -se`"),
-        ("xml", "the same as XML, by a template", "PostgreSQL's `xmlforest` by COPY"),
+        ("zip", "those rows as CSV in a ZIP archive", "COPY piped through `zip`"),
+        ("openpgp", "those rows as CSV, signed and encrypted but not compressed", "COPY piped through `gpg -z0 -se`"),
+        ("xml", "those rows as XML, by a template", "PostgreSQL's `xmlforest` by COPY"),
         ("xlsx", f"{sheet_rows:,} rows for Excel", "psycopg with XlsxWriter"),
     ]:
         yield Row(work, against, "rows/s", got[name], got[f"{name} peer"])

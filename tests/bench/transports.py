@@ -91,7 +91,7 @@ def nginx() -> Iterator[Place]:
     with listening("nginx", port, SERVERS / "nginx/usr/sbin/nginx", "-p", here, "-c", "nginx.conf", "-e", "stderr"):
         api = ["--method", "PUT", "--delivered", 201, "--token-file", "password", "--ca-file", "certificate.pem"]
         send = curl(f"https://127.0.0.1:{port}/", "--parallel", "--parallel-max", "8")
-        yield Place([f"https://127.0.0.1:{port}/{{key}}", *api], "curl, eight at a time", send)
+        yield Place([f"https://127.0.0.1:{port}/{{key}}", *api], "curl", send)
 
 
 @contextmanager
