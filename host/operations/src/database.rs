@@ -244,8 +244,11 @@ fn named(items: &[String]) -> String {
 /// Sentences on what speaks against an acceptance, each with a space behind it. To say that failovers lose nothing is
 /// refused if this one is known to have lost a delivery.
 pub async fn warnings(pool: &Pool, acceptance: &LossAcceptance) -> Result<String, OperationError> {
-    let LossOf::All { standing } = acceptance.of else { return Ok(String::new()) };
-    let (forgotten, mut warnings) = (store::forgotten_deliveries(pool).await?, String::new());
+    let (only, standing) = match acceptance.of {
+        LossOf::Job(job) => (Some(job), false),
+        LossOf::All { standing } => (None, standing),
+    };
+    let (forgotten, mut warnings) = (store::forgotten_deliveries(pool, only).await?, String::new());
     if !forgotten.is_empty() {
         let known = format!("a host was cleared to publish {}, and the database has forgotten that", named(&forgotten));
         if standing && acceptance.fences_intact {

@@ -1,20 +1,19 @@
 //! Finds the primary among the servers of an address.
 //!
 //! After a failover, the former primary can start again as a primary, with jobs that its successor has delivered since.
-//! So all servers are asked, the one with the latest timeline is taken, and a process never returns to an earlier one.
+//! So all servers are asked, and two primaries are refused. A process never returns to an earlier timeline, and asks all
+//! servers again before it uses one that has been restarted.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection as _, Executor as _, PgConnection, Row as _};
 use waybill_postgres::{Address, Target, place};
 
-const FORMER: &str = "this server is a former primary, which another has succeeded; stop it, or make it a standby";
-
-/// The latest timeline that this process has seen, by the identifier of each database system.
-static LATEST_TIMELINES: Mutex<BTreeMap<i64, i64>> = Mutex::new(BTreeMap::new());
+/// The primary that this process has found last, by the identifier of each database system.
+static PRIMARIES: Mutex<BTreeMap<i64, Identity>> = Mutex::new(BTreeMap::new());
 
 /// The servers of one address, each with all that a login needs.
 pub(crate) struct Servers {
@@ -59,38 +58,40 @@ impl Servers {
         Requirement { target: self.target, has_rivals: self.only().is_none() }
     }
 
-    /// Tries all servers at once, and returns the primary with a connection to it.
+    /// Tries all servers at once, and returns the primary with a connection to it. A refusal by any of them ends the
+    /// search, because that server may be the true primary.
     pub async fn reach(&self) -> Result<(&PgConnectOptions, PgConnection), sqlx::Error> {
         let tries = futures::future::join_all(self.all.iter().map(|server| Box::pin(self.connect(server)))).await;
-        let (mut primaries, mut failures, mut refusal) = (Vec::new(), Vec::new(), None);
+        let (mut primaries, mut failures) = (Vec::new(), Vec::new());
         for (server, tried) in self.all.iter().zip(tries) {
             match tried {
-                Ok((connection, identity)) => primaries.push((server, connection, identity)),
-                Err(error) if self.only().is_some() || is_refusal(&error) => refusal = refusal.or(Some(error)),
+                Ok((connection, None)) => return Ok((server, connection)),
+                Ok((connection, Some(identity))) => primaries.push((server, connection, identity)),
+                Err(error) if self.only().is_some() || is_refusal(&error) => return Err(error),
                 Err(error) => failures.push(format!("{}: {error}", place(server))),
             }
         }
-        primaries.sort_by_key(|(.., identity)| std::cmp::Reverse(identity.as_ref().map(|one| one.timeline)));
         let mut primaries = primaries.into_iter();
         let Some((server, connection, identity)) = primaries.next() else {
-            let none = || unusable(format!("no server is a running primary: {}", failures.join("; ")));
-            return Err(refusal.unwrap_or_else(none));
+            return Err(unusable(format!("no server is a running primary: {}", failures.join("; "))));
         };
-        if identity.as_ref().is_some_and(Identity::is_superseded) {
-            return Err(unusable(format!("{}: {FORMER}", place(server))));
+        if let Some((other, _, theirs)) = primaries.find(|(.., theirs)| *theirs != identity) {
+            return Err(unusable(format!(
+                "{} on timeline {} and {} on timeline {} are both primaries; stop the former one, or make it a standby",
+                place(server),
+                identity.timeline,
+                place(other),
+                theirs.timeline
+            )));
         }
-        for (other, _, theirs) in primaries {
-            match identity.as_ref().zip(theirs.as_ref()) {
-                Some((ours, theirs)) if ours.system == theirs.system && ours.timeline > theirs.timeline => {
-                    tracing::error!(at = place(other), "{FORMER}");
-                }
-                _ if identity == theirs => {}
-                _ => {
-                    let both = format!("{} and {}", place(server), place(other));
-                    return Err(unusable(format!("{both} are both primaries; stop one, or take it out of the URL")));
-                }
-            }
+        let mut known = known_primaries();
+        if known.get(&identity.system).is_some_and(|last| last.timeline > identity.timeline) {
+            return Err(unusable(format!(
+                "{} is a former primary; make it a standby, or restart this host if it was restored on purpose",
+                place(server)
+            )));
         }
+        known.insert(identity.system, identity);
         Ok((server, connection))
     }
 
@@ -110,7 +111,9 @@ impl Requirement {
     /// asking once is enough.
     pub async fn check(self, connection: &mut PgConnection) -> Result<(), sqlx::Error> {
         match self.identify(connection).await? {
-            Some(identity) if identity.is_superseded() => Err(unusable(FORMER.to_owned())),
+            Some(identity) if known_primaries().get(&identity.system) != Some(&identity) => {
+                Err(unusable("it has been restarted or replaced, so the primary must be found again".to_owned()))
+            }
             Some(_) | None => Ok(()),
         }
     }
@@ -131,18 +134,12 @@ impl Requirement {
             return Ok(None);
         }
         let row = connection.fetch_one(IDENTITY).await?;
-        let identity = Identity { system: row.try_get(0)?, timeline: row.try_get(1)?, started_at: row.try_get(2)? };
-        let mut timelines = LATEST_TIMELINES.lock().unwrap_or_else(PoisonError::into_inner);
-        let latest = timelines.entry(identity.system).or_default();
-        *latest = identity.timeline.max(*latest);
-        Ok(Some(identity))
+        Ok(Some(Identity { system: row.try_get(0)?, timeline: row.try_get(1)?, started_at: row.try_get(2)? }))
     }
 }
 
-impl Identity {
-    fn is_superseded(&self) -> bool {
-        LATEST_TIMELINES.lock().unwrap_or_else(PoisonError::into_inner).get(&self.system) > Some(&self.timeline)
-    }
+fn known_primaries() -> MutexGuard<'static, BTreeMap<i64, Identity>> {
+    PRIMARIES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn unusable(why: String) -> sqlx::Error {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use sqlx::types::Json;
+use uuid::Uuid;
 use waybill_rules::job::status::Status;
 
 use crate::database::error::StoreError;
@@ -80,15 +81,17 @@ pub async fn waits_for_standby(pool: &Pool) -> Result<bool, StoreError> {
 }
 
 /// The deliveries that a host's witness shows to be forgotten, and of which no person has spoken yet. Each is named by
-/// its key, or by the id of its job if that is forgotten too.
-pub async fn forgotten_deliveries(pool: &Pool) -> Result<Vec<String>, StoreError> {
+/// its key, or by the id of its job if that is forgotten too. `only` asks about one job.
+pub async fn forgotten_deliveries(pool: &Pool, only: Option<Uuid>) -> Result<Vec<String>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::forgotten_deliveries
            SELECT DISTINCT coalesce(job.delivery_key, fence.job_id::text) AS "name!"
            FROM forgotten_fences AS fence
            LEFT JOIN export_jobs AS job ON job.id = fence.job_id
            WHERE fence.fenced_at >= ALL (SELECT recorded_at FROM accepted_losses WHERE job_id IS NULL)
-           ORDER BY 1"#
+             AND coalesce(fence.job_id = $1, true)
+           ORDER BY 1"#,
+        only
     );
     run!(pool, "forgotten_deliveries", query.fetch_all)
 }

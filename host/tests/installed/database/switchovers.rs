@@ -1,5 +1,8 @@
 //! A primary with a standby: a switchover that loses nothing is an ordinary event, and a failover that loses commits is not.
 
+use std::path::Path;
+
+use rustix::process::Signal;
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{ApiHost, SftpPartner, wait};
 
@@ -111,7 +114,12 @@ async fn after_a_failover_only_a_reader_that_has_seen_lost_events_loses_its_plac
 async fn a_former_primary_that_starts_again_is_not_used() -> anyhow::Result<()> {
     let (acme, pair) = Box::pin(SftpPartner::with_standby(&[KEEPS])).await?;
     acme.ok(TRUST_THE_STANDBY);
-    acme.host().await?.stop();
+    // This data directory has no witness.
+    let elsewhere = "export WAYBILL_DATA=elsewhere";
+    let frozen = acme.start(&format!("{elsewhere}; exec waybill serve"))?;
+    frozen.logs("the bundle is served").await?;
+    acme.ok("waybill partner check acme");
+    frozen.signal(Signal::STOP);
     let job = acme.create("pay");
     let deliver = async || {
         let host = acme.serve(&["acme"]).await?;
@@ -119,20 +127,21 @@ async fn a_former_primary_that_starts_again_is_not_used() -> anyhow::Result<()> 
         host.stop();
         Ok(())
     };
-    let (_former, promoted) = Box::pin(pair.fail_over_and_reboot(deliver)).await?;
+    let (former, promoted) = Box::pin(pair.fail_over_and_reboot(deliver)).await?;
     assert!(acme.server.collect("/pay.csv"));
 
-    // The former primary is first in the URL, and has the job as queued. This data directory has no witness.
-    let elsewhere = "export WAYBILL_DATA=elsewhere";
-    acme.run(&format!("{elsewhere}; waybill database show")).says(0, &["timeline   2", "is a former primary"]);
-    acme.run(&format!("{elsewhere}; waybill job cancel pay --reason late")).says(4, &["TooLate"]);
-    let host = acme.start(&format!("{elsewhere}; exec waybill serve"))?;
-    host.logs("the bundle is served").await?;
-    acme.delivered("next").await?;
+    // The former primary is first in the URL, and has the job as queued.
+    frozen.signal(Signal::CONT);
+    frozen.logs("are both primaries").await?;
+    acme.run(&format!("{elsewhere}; waybill job cancel pay --reason late")).says(1, &["are both primaries"]);
 
-    // The host does not return to it, even when there is no other.
-    promoted.stop().await?;
-    host.logs("/acme: this server is a former primary").await?;
+    // A host that has worked with the successor does not return, even when there is no other server.
+    let succeed = async |_: &Path| {
+        acme.delivered("next").await?;
+        promoted.stop().await
+    };
+    let _former = Box::pin(former.restart(succeed)).await?;
+    frozen.logs("is a former primary").await?;
     assert_eq!(["pay", "next"].map(|key| acme.publishes(key)), [1; 2]);
     Ok(())
 }
@@ -152,6 +161,7 @@ async fn who_ends_a_hold_is_told_of_a_delivery_that_a_witness_shows_to_be_forgot
     acme.run(TRUST_THE_STANDBY).says(4, &["DeliveryForgotten", "cleared to publish pay,"]);
     let accept = "waybill database accept --all --lost asked";
     acme.run(&format!("{accept} --dry-run")).says(0, &["cleared to publish pay,", "1 job would be sent"]);
+    acme.run("waybill database accept --job pay --lost asked --dry-run").says(0, &["cleared to publish pay,"]);
     acme.ok("waybill job reconcile pay --outcome completed --reason asked --evidence ticket");
     acme.run(accept).says(0, &["0 jobs will be sent"]);
     acme.ok(TRUST_THE_STANDBY).omits(&["cleared to publish"]);
