@@ -20,7 +20,7 @@ const LOGINS: [&str; 7] = ["api", "worker", "dispatcher", "recovery", "reconcile
 /// Shorter waits for a job whose query or wake-up was interrupted. Its lease is the usual one.
 const CONFIG: &str = "
 worker = { first_backoff_seconds = 1, longest_backoff_seconds = 1 }
-dispatcher = { lease_seconds = 5 }
+dispatcher = { lease_seconds = 6 }
 sweeper = { every_seconds = 1, threshold_seconds = 10 }
 ";
 const WEBHOOK_SECRET: &str = "whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIz";
