@@ -30,7 +30,8 @@ if [ $# -eq 0 ]; then
     for login in API WORKER DISPATCHER RECOVERY RECONCILER CORRECTOR READER; do
         printf '%s' "of-$login" >"$work/objects/secret/waybill-passwords/WAYBILL_PASSWORD_$login"
     done
-    inside env WAYBILL_PARTNERS=/srv/bundles waybill partner add acme --to /srv/inbox --from-env ROWS --all-rows \
+    # The command rehearses the new bundle against a server on loopback.
+    inside sh -ec 'ip link set lo up; exec "$@"' - env WAYBILL_PARTNERS=/srv/bundles waybill partner add acme --to /srv/inbox --from-env ROWS --all-rows \
         --no-input --no-check --sql "SELECT 'Ann' AS name" >/dev/null
     mkdir -p "$work/objects/configMap/acme"
     cp "$root"/srv/bundles/acme/*.toml "$work/objects/configMap/acme"

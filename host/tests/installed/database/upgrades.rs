@@ -6,7 +6,8 @@ use waybill_tests::{ApiHost, Database, Installation, SftpPartner};
 /// A migration that only adds, and that admits the programs of the schema before it.
 const ADDS: &str = "
     ALTER TABLE export_jobs ADD COLUMN later text;
-    ALTER TABLE destinations ADD COLUMN later integer NOT NULL DEFAULT 0;
+    ALTER TABLE destinations ADD COLUMN later integer;
+    ALTER TABLE deliveries ADD COLUMN later integer NOT NULL DEFAULT 0;
     CREATE INDEX ix_export_jobs_later ON export_jobs (later) WHERE later IS NOT NULL;
     CREATE TABLE later (id bigint PRIMARY KEY);
     INSERT INTO migration_compatibility SELECT 9001, max(version) FROM _sqlx_migrations;";
