@@ -67,6 +67,10 @@ async fn a_host_goes_on_through_a_switchover_and_a_new_password_and_is_held_afte
     api_host.run("WAYBILL_PASSWORD_WORKER=old waybill serve --roles worker").says(1, &["password authentication"]);
     assert_eq!(api_host.server.read("/after.csv").unwrap(), b"standby\r\ntrue\r\n");
     assert_eq!(ended_after(&api_host, &cursor), ["during", "after"]);
+    // The standby is first in this URL, and may lag. So a query that does not ask for it reads the primary.
+    api_host.ok(&format!("echo '{plain}' >rows"));
+    api_host.delivered("plain").await?;
+    assert_eq!(api_host.server.read("/plain.csv").unwrap(), b"standby\r\nfalse\r\n");
     wait::until("a standby without the host", async || Ok(pair.logins_at_standby().await?.is_empty().then_some(())))
         .await?;
     api_host.run("waybill database show").says(0, &["timeline   2", "held back  no jobs"]);
