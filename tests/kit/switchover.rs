@@ -61,6 +61,18 @@ impl Pair {
         Ok(Self { primary: promoted, standby: former, hosts })
     }
 
+    /// The standby goes on receiving commits, but applies none until [`Pair::resume_standby`].
+    pub async fn pause_standby(&self) -> anyhow::Result<()> {
+        let pause = "SELECT pg_get_wal_replay_pause_state() = 'paused' FROM pg_wal_replay_pause()";
+        wait::until("the standby's pause", async || Ok(ask(&self.standby, pause).await?.then_some(()))).await
+    }
+
+    pub async fn resume_standby(&self) -> anyhow::Result<()> {
+        let resume = "SELECT NOT pg_is_wal_replay_paused() FROM pg_wal_replay_resume()";
+        ensure!(ask(&self.standby, resume).await?, "the standby is still paused");
+        Ok(())
+    }
+
     /// The standby receives nothing more, and the primary goes on without it.
     pub async fn cut_off_standby(&self) -> anyhow::Result<()> {
         for server in [&self.primary, &self.standby] {

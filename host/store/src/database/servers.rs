@@ -10,7 +10,14 @@ use std::time::Duration;
 
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection as _, Executor as _, PgConnection, Row as _};
+use tokio::time::Instant;
 use waybill_postgres::{Address, Target, place};
+
+/// The pause before a server that has refused a login is asked again.
+const ASK_AGAIN: Duration = Duration::from_millis(500);
+
+/// A connection to a server that will do, with its identity if the address has other servers.
+type Tried = Result<(PgConnection, Option<Identity>), sqlx::Error>;
 
 /// The primary that this process has found last, by the identifier of each database system.
 static PRIMARIES: Mutex<BTreeMap<i64, Identity>> = Mutex::new(BTreeMap::new());
@@ -58,12 +65,11 @@ impl Servers {
         Requirement { target: self.target, has_rivals: self.only().is_none() }
     }
 
-    /// Tries all servers at once, and returns the primary with a connection to it. A refusal by any of them ends the
-    /// search, because that server may be the true primary.
+    /// Returns the primary with a connection to it. A refusal by any server ends the search, because that server may be
+    /// the true primary.
     pub async fn reach(&self) -> Result<(&PgConnectOptions, PgConnection), sqlx::Error> {
-        let tries = futures::future::join_all(self.all.iter().map(|server| Box::pin(self.connect(server)))).await;
         let (mut primaries, mut failures) = (Vec::new(), Vec::new());
-        for (server, tried) in self.all.iter().zip(tries) {
+        for (server, tried) in self.all.iter().zip(self.connect_to_all().await) {
             match tried {
                 Ok((connection, None)) => return Ok((server, connection)),
                 Ok((connection, Some(identity))) => primaries.push((server, connection, identity)),
@@ -95,7 +101,30 @@ impl Servers {
         Ok((server, connection))
     }
 
-    async fn connect(&self, server: &PgConnectOptions) -> Result<(PgConnection, Option<Identity>), sqlx::Error> {
+    /// Tries all servers at once. A standby learns of a new login or password later than its primary, so a server that
+    /// refuses what a primary accepts gets time to catch up.
+    async fn connect_to_all(&self) -> Vec<Tried> {
+        let (began, mut has_warned) = (Instant::now(), false);
+        loop {
+            let tries = futures::future::join_all(self.all.iter().map(|server| Box::pin(self.connect(server)))).await;
+            let refusing = self.all.iter().zip(&tries).find(|(_, tried)| tried.as_ref().is_err_and(is_refusal));
+            match refusing {
+                Some((server, _)) if tries.iter().any(Result::is_ok) && began.elapsed() < self.within => {
+                    if !std::mem::replace(&mut has_warned, true) {
+                        tracing::warn!(
+                            at = place(server),
+                            "this server refuses a login that a primary accepts; waiting, in case it is a standby that lags"
+                        );
+                    }
+                }
+                Some(_) | None => return tries,
+            }
+            drop(tries);
+            tokio::time::sleep(ASK_AGAIN).await;
+        }
+    }
+
+    async fn connect(&self, server: &PgConnectOptions) -> Tried {
         let connecting = async {
             let mut connection = PgConnection::connect_with(server).await?;
             let identity = self.requirement().identify(&mut connection).await?;

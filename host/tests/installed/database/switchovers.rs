@@ -91,6 +91,26 @@ async fn a_host_goes_on_through_a_switchover_and_a_new_password_and_is_held_afte
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_new_host_waits_for_a_standby_that_does_not_know_its_password_yet() -> anyhow::Result<()> {
+    let (acme, pair) = Box::pin(SftpPartner::with_standby(&[KEEPS])).await?;
+    pair.require_passwords(&["waybill_worker"]).await?;
+    pair.pause_standby().await?;
+    let serve = |seconds: u32| {
+        let url = format!("{}&connect_timeout={seconds}", pair.url("acme"));
+        format!("WAYBILL_PASSWORD_WORKER=new WAYBILL_DATABASE_URL='{url}' exec waybill serve")
+    };
+    acme.ok("WAYBILL_PASSWORD_WORKER=new waybill migrate --admin-url $DB --passwords-from-env");
+    let warning = "refuses a login that a primary accepts";
+
+    // The server that refuses could be the true primary, so the host does not start without it.
+    acme.run(&serve(3)).says(1, &[warning, "password authentication"]);
+    let host = acme.start(&serve(120))?;
+    host.logs(warning).await?;
+    pair.resume_standby().await?;
+    host.logs("the bundle is served").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn after_a_failover_only_a_reader_that_has_seen_lost_events_loses_its_place() -> anyhow::Result<()> {
     let (acme, pair) = Box::pin(SftpPartner::with_standby(&[KEEPS])).await?;
     acme.ok(TRUST_THE_STANDBY);
