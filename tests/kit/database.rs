@@ -38,13 +38,13 @@ pub struct Database {
 }
 
 impl Database {
-    /// A fresh clone of the migrated schema.
+    /// A fresh clone of the migrated schema. Copying its files costs less than logging each page.
     pub async fn fresh() -> anyhow::Result<Self> {
         let shared = Box::pin(shared()).await?;
         let name = clone_name();
         let mut maintenance = maintenance(&shared.address).await?;
         maintenance
-            .execute(AssertSqlSafe(format!("CREATE DATABASE {name} TEMPLATE {}", shared.template)))
+            .execute(AssertSqlSafe(format!("CREATE DATABASE {name} TEMPLATE {} STRATEGY file_copy", shared.template)))
             .await
             .with_context(|| format!("cloning {}", shared.template))?;
         maintenance.close().await?;
@@ -181,21 +181,23 @@ async fn shared() -> anyhow::Result<&'static Shared> {
     SHARED
         .get_or_try_init(|| async {
             let address = services::postgres().await?;
-            sweep(&address).await?;
-            let template = template(&address).await?;
+            let mut connection = maintenance(&address).await?;
+            sweep(&mut connection).await?;
+            let template = template(&mut connection, &address).await?;
+            // Closing the session releases the locks.
+            connection.close().await?;
             Ok(Shared { address, template })
         })
         .await
 }
 
 /// Builds the template unless a process before us did. It gets its name last, so that a template is whole.
-async fn template(address: &Address) -> anyhow::Result<String> {
+async fn template(connection: &mut PgConnection, address: &Address) -> anyhow::Result<String> {
     let name = format!("waybill_template_{}", migrations_hash()?);
-    let mut connection = maintenance(address).await?;
-    sqlx::query("SELECT pg_advisory_lock($1)").bind(TEMPLATE_LOCK).execute(&mut connection).await?;
+    sqlx::query("SELECT pg_advisory_lock($1)").bind(TEMPLATE_LOCK).execute(&mut *connection).await?;
     let exists: bool = sqlx::query_scalar("SELECT EXISTS (SELECT FROM pg_database WHERE datname = $1)")
         .bind(&name)
-        .fetch_one(&mut connection)
+        .fetch_one(&mut *connection)
         .await?;
     if !exists {
         let unfinished = format!("{name}_unfinished");
@@ -208,20 +210,17 @@ async fn template(address: &Address) -> anyhow::Result<String> {
         waybill_store::migrate(&url).await.context("migrating the template")?;
         connection.execute(AssertSqlSafe(format!("ALTER DATABASE {unfinished} RENAME TO {name}"))).await?;
     }
-    // Closing the session releases the lock.
-    connection.close().await?;
     Ok(name)
 }
 
 /// Drops the clones of test processes that are gone. One process at a time; the others have better things to do.
-async fn sweep(address: &Address) -> anyhow::Result<()> {
-    let mut connection = maintenance(address).await?;
+async fn sweep(connection: &mut PgConnection) -> anyhow::Result<()> {
     let ours: bool =
-        sqlx::query_scalar("SELECT pg_try_advisory_lock($1)").bind(SWEEP_LOCK).fetch_one(&mut connection).await?;
+        sqlx::query_scalar("SELECT pg_try_advisory_lock($1)").bind(SWEEP_LOCK).fetch_one(&mut *connection).await?;
     if ours {
         let names: Vec<String> = sqlx::query_scalar("SELECT datname::text FROM pg_database WHERE datname LIKE $1")
             .bind(format!("{}%", CLONE_PREFIX.replace('_', "\\_")))
-            .fetch_all(&mut connection)
+            .fetch_all(&mut *connection)
             .await?;
         for name in names {
             let owner = name.strip_prefix(CLONE_PREFIX).and_then(|rest| rest.split_once('_'));
@@ -230,7 +229,6 @@ async fn sweep(address: &Address) -> anyhow::Result<()> {
             }
         }
     }
-    connection.close().await?;
     Ok(())
 }
 

@@ -35,7 +35,7 @@ impl Installation {
         fs::create_dir(installation.path("bin"))?;
         symlink(program::path(), installation.path("bin/waybill"))?;
         for tool in TOOLS {
-            symlink(Path::new("/usr/bin").join(tool), installation.path("bin").join(tool))?;
+            symlink(location(tool), installation.path("bin").join(tool))?;
         }
         // Otherwise each `partner add` would compile the built-in plugins again.
         fs::DirBuilder::new().recursive(true).mode(0o700).create(compiled())?;
@@ -94,6 +94,13 @@ impl Installation {
         }
         Ok(host)
     }
+}
+
+/// Debian's `/usr/bin/psql` is a Perl script that starts the newest psql, and takes four times as long as psql itself.
+fn location(tool: &str) -> PathBuf {
+    let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let newest = versions.map(|version| version.path().join("bin").join(tool)).filter(|path| path.exists()).max();
+    newest.unwrap_or_else(|| Path::new("/usr/bin").join(tool))
 }
 
 /// Options of `partner add` for the login's own directory on this server, without its host key.
