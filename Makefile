@@ -94,7 +94,7 @@ prepare: ## Checks every SQL statement against the schema of migrations/ and wri
 
 lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@cargo fmt --all --check
-	@rustfmt --check --edition 2024 plugins/examples/*/*/src/lib.rs host/src/cli/plugin/template/rust/*.rs.txt
+	@rustfmt --check --edition 2024 plugins/examples/*/*/src/lib.rs host/src/cli/plugin/template/rust/*.rs.txt host/postgres/no-roots/src/lib.rs
 	@shellcheck .ci/run .cargo/rustc.sh tests/*.sh tests/bench/*.sh tests/released/*.sh plugins/*.sh host/console/vendor/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
 	@promtool check rules deploy/alerts.yml
 	@promtool test rules tests/alerts.yml
@@ -114,6 +114,7 @@ lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@cargo clippy --release --all-targets -- -D warnings
 	@cargo clippy --release -p waybill -p waybill-tests -p bench-probe --example bench-probe -- -D warnings
 	@$(AS_CLIPPY) RUSTDOCFLAGS="-D warnings" cargo doc --quiet --release --no-deps --document-private-items
+	@cargo clippy --quiet --locked --manifest-path host/postgres/no-roots/Cargo.toml --target-dir target -- -D warnings
 	@plugins/lint.sh
 
 deny: ## Checks the licenses and sources of all dependencies, and that no banned crate is among them.
