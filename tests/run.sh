@@ -20,28 +20,41 @@ done
 # For the same reason the tests run close to the lowest priority, so that a host's compiler is not far below them.
 if [ "$(nice)" -lt 15 ]; then renice --priority 15 --pid $$ >/dev/null; fi
 
-profile=default
-if [ -n "${CI:-}" ]; then profile=ci; fi
-if cargo nextest --version >/dev/null 2>&1; then
-    cargo nextest run --release --profile "$profile" "$@" </dev/null
-    # nextest runs no documentation tests.
-    cargo test --release --doc --quiet </dev/null
-else
-    echo "test: cargo-nextest is not installed; cargo test serves" >&2
-    cargo test --release --quiet "$@" </dev/null
-fi
 # The plugins' own tests, compiled for this machine.
-cargo test --quiet -p waybill-guest -p '*-builder' -p '*-destination' -p csv-answers -p pain002-answers -p x12-answers </dev/null
+test_plugins() {
+    cargo test --quiet -p waybill-guest -p '*-builder' -p '*-destination' -p csv-answers -p pain002-answers -p x12-answers </dev/null
+}
 
-# What needs conda-forge: SeaweedFS, MinIO and Helm, and the store's tests again, on the newest PostgreSQL.
-if [ $# -gt 0 ]; then exit; fi
-if [ -z "${CI:-}" ] && ! { command -v micromamba && cargo nextest --version; } >/dev/null 2>&1; then
-    echo "test: SeaweedFS, MinIO, the Helm chart and PostgreSQL 18 were not tried; that needs micromamba and cargo-nextest" >&2
+# nextest runs no documentation tests.
+test_documentation() { cargo test --release --doc --quiet </dev/null; }
+
+if ! cargo nextest --version >/dev/null 2>&1 && [ -z "${CI:-}" ]; then
+    echo "test: cargo-nextest is not installed, so SeaweedFS, MinIO, the Helm chart and PostgreSQL 18 are not tried" >&2
+    cargo test --release --quiet "$@" </dev/null
+    test_plugins
     exit
 fi
+profile=default
+if [ -n "${CI:-}" ]; then profile=ci; fi
+cargo nextest run --release --profile "$profile" "$@" </dev/null
+if [ $# -gt 0 ]; then exit; fi
+if ! command -v micromamba >/dev/null && [ -z "${CI:-}" ]; then
+    echo "test: micromamba is not installed, so SeaweedFS, MinIO, the Helm chart and PostgreSQL 18 are not tried" >&2
+    test_plugins
+    test_documentation
+    exit
+fi
+
+# What needs conda-forge: SeaweedFS, MinIO and Helm, and the store's tests again, on the newest PostgreSQL.
 tests/setup.sh stores
 tests/setup.sh helm
-cargo nextest run --release --run-ignored only -E 'test(seaweedfs) | test(minio) | test(/^proof::kubernetes::/)'
+# These mostly wait, so the remaining tests are compiled meanwhile.
+cargo nextest run --release --run-ignored only -E 'test(seaweedfs) | test(minio) | test(/^proof::kubernetes::/)' </dev/null &
+waiting=$!
+status=0
+test_plugins && test_documentation || status=$?
+wait "$waiting"
+[ "$status" -eq 0 ] || exit "$status"
 newest=$(tests/setup.sh newest)
 tests/setup.sh clean
 trap 'tests/setup.sh clean' EXIT
