@@ -83,6 +83,12 @@ impl Pair {
         wait::until("the standby's departure", async || Ok(ask(&self.primary, alone).await?.then_some(()))).await
     }
 
+    /// The standby ends for good. Returns the primary, whose commits now wait in vain.
+    pub async fn lose_standby(self) -> anyhow::Result<Server> {
+        self.standby.stop().await?;
+        Ok(self.primary)
+    }
+
     /// The primary ends for good, and the standby is promoted with what it has received. Returns the new primary.
     pub async fn fail_over(self) -> anyhow::Result<Server> {
         self.primary.stop().await?;

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection as _, Executor as _, PgConnection, Row as _};
-use tokio::time::Instant;
 use waybill_postgres::{Address, Target, place};
 
 /// The pause before a server that has refused a login is asked again.
@@ -102,36 +101,48 @@ impl Servers {
     }
 
     /// Tries all servers at once. A standby learns of a new login or password later than its primary, so a server that
-    /// refuses what a primary accepts gets time to catch up.
+    /// refuses what a primary accepts gets time to catch up. Its refusal stands until it accepts the login, also if it
+    /// stops answering meanwhile.
     async fn connect_to_all(&self) -> Vec<Tried> {
-        let (began, mut has_warned) = (Instant::now(), false);
-        loop {
-            let tries = futures::future::join_all(self.all.iter().map(|server| Box::pin(self.connect(server)))).await;
-            let refusing = self.all.iter().zip(&tries).find(|(_, tried)| tried.as_ref().is_err_and(is_refusal));
-            match refusing {
-                Some((server, _)) if tries.iter().any(Result::is_ok) && began.elapsed() < self.within => {
-                    if !std::mem::replace(&mut has_warned, true) {
-                        tracing::warn!(
-                            at = place(server),
-                            "this server refuses a login that a primary accepts; waiting, in case it is a standby that lags"
-                        );
-                    }
-                }
-                Some(_) | None => return tries,
-            }
-            drop(tries);
-            tokio::time::sleep(ASK_AGAIN).await;
+        let connect = |server| Box::pin(self.examine(PgConnection::connect_with(server)));
+        let mut tries = futures::future::join_all(self.all.iter().map(connect)).await;
+        if tries.iter().all(Result::is_err) {
+            return tries;
         }
+        for (server, tried) in self.all.iter().zip(&mut tries) {
+            if tried.as_ref().is_err_and(is_refused_login) {
+                let Ok(connection) = tokio::time::timeout(self.within, Box::pin(wait_for_login(server))).await else {
+                    break;
+                };
+                *tried = Box::pin(self.examine(std::future::ready(Ok(connection)))).await;
+            }
+        }
+        tries
     }
 
-    async fn connect(&self, server: &PgConnectOptions) -> Tried {
-        let connecting = async {
-            let mut connection = PgConnection::connect_with(server).await?;
+    async fn examine(&self, logging_in: impl Future<Output = Result<PgConnection, sqlx::Error>>) -> Tried {
+        let examining = async {
+            let mut connection = logging_in.await?;
             let identity = self.requirement().identify(&mut connection).await?;
             Ok((connection, identity))
         };
         let late = |_| Err(unusable("it did not answer in time".to_owned()));
-        tokio::time::timeout(self.within, connecting).await.unwrap_or_else(late)
+        tokio::time::timeout(self.within, examining).await.unwrap_or_else(late)
+    }
+}
+
+/// Asks a server until it accepts the login. The caller limits the time, and reports the first refusal.
+async fn wait_for_login(server: &PgConnectOptions) -> PgConnection {
+    tracing::warn!(
+        at = place(server),
+        "this server refuses a login that a primary accepts; waiting, in case it is a standby that lags"
+    );
+    loop {
+        tokio::time::sleep(ASK_AGAIN).await;
+        match PgConnection::connect_with(server).await {
+            Ok(connection) => return connection,
+            Err(error) => tracing::debug!(at = place(server), %error, "the login failed again"),
+        }
     }
 }
 
@@ -175,8 +186,13 @@ fn unusable(why: String) -> sqlx::Error {
     sqlx::Error::InvalidArgument(why)
 }
 
-/// True if the login, the database's name or a certificate was refused, which waiting does not mend.
+/// True if the login, the database's name or a certificate was refused.
 pub(crate) fn is_refusal(error: &sqlx::Error) -> bool {
+    waybill_postgres::is_tls_failure(error) || is_refused_login(error)
+}
+
+/// True if the server does not know the login, its password or the database.
+fn is_refused_login(error: &sqlx::Error) -> bool {
     let code = error.as_database_error().and_then(sqlx::error::DatabaseError::code);
-    waybill_postgres::is_tls_failure(error) || code.is_some_and(|code| code.starts_with("28") || code.starts_with("3D"))
+    code.is_some_and(|code| code.starts_with("28") || code.starts_with("3D"))
 }

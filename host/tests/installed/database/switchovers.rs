@@ -91,23 +91,30 @@ async fn a_host_goes_on_through_a_switchover_and_a_new_password_and_is_held_afte
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_new_host_waits_for_a_standby_that_does_not_know_its_password_yet() -> anyhow::Result<()> {
+async fn a_refusal_by_a_second_server_stands_until_that_server_accepts_the_login() -> anyhow::Result<()> {
     let (acme, pair) = Box::pin(SftpPartner::with_standby(&[KEEPS])).await?;
     pair.require_passwords(&["waybill_worker"]).await?;
-    pair.pause_standby().await?;
-    let serve = |seconds: u32| {
-        let url = format!("{}&connect_timeout={seconds}", pair.url("acme"));
-        format!("WAYBILL_PASSWORD_WORKER=new WAYBILL_DATABASE_URL='{url}' exec waybill serve")
+    let start_waiting_host = async |password: &str, seconds: u32| {
+        pair.pause_standby().await?;
+        let set = format!("export WAYBILL_PASSWORD_WORKER={password}");
+        acme.ok(&format!("{set}; waybill migrate --admin-url $DB --passwords-from-env"));
+        let host =
+            acme.start(&format!("{set} WAYBILL_DATABASE_URL=$DB'&connect_timeout={seconds}'; exec waybill serve"))?;
+        host.logs("refuses a login that a primary accepts").await.map(|()| host)
     };
-    acme.ok("WAYBILL_PASSWORD_WORKER=new waybill migrate --admin-url $DB --passwords-from-env");
-    let warning = "refuses a login that a primary accepts";
 
-    // The server that refuses could be the true primary, so the host does not start without it.
-    acme.run(&serve(3)).says(1, &[warning, "password authentication"]);
-    let host = acme.start(&serve(120))?;
-    host.logs(warning).await?;
+    // The standby lags, and then learns the password.
+    let host = start_waiting_host("first", 120).await?;
     pair.resume_standby().await?;
-    host.logs("the bundle is served").await
+    host.logs("the bundle is served").await?;
+    host.stop();
+
+    // The server that refuses could be the true primary, and its silence does not disprove that.
+    let host = start_waiting_host("second", 10).await?;
+    let _primary = pair.lose_standby().await?;
+    host.logs("password authentication failed").await?;
+    assert!(!host.log().contains("the bundle is served"), "{}", host.log());
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
