@@ -176,7 +176,7 @@ impl Bundle {
         is_builtin == Some("openpgp") || (is_builtin.is_some() && is_named_so && destination.signing_key.is_none())
     }
 
-    /// The same for a member, with its own copy of the destination. In an archive, the archive may be encrypted instead.
+    /// True if a member must be encrypted, by its own copy of the destination. Its archive may be encrypted instead.
     pub(crate) fn must_encrypt_member(member: &Member, destination: &Destination, is_archive: bool) -> bool {
         // The host writes a list, as a built-in builder would.
         let builtin = member.data().map_or(Some("list"), |data| data.builder.builtin().map(|builtin| builtin.name));

@@ -25,8 +25,8 @@ impl Template {
         Self::read(None, setting, text, known)
     }
 
-    /// The same, and at once fills in the job's times (`{date}`, `{time}`, `{date+1wd:%d%m%y}`, `{period_start}`,
-    /// `{period_end}`), its parameters (`{scope.NAME}`), `{serial}` and `{serial:6}`.
+    /// Parses the value of a setting, and at once fills in the job's times (`{date}`, `{time}`, `{date+1wd:%d%m%y}`,
+    /// `{period_start}`, `{period_end}`), its parameters (`{scope.NAME}`), `{serial}` and `{serial:6}`.
     pub fn parse_for(job: &Job, setting: &str, text: &str, known: &[&str]) -> Result<Self, Failure> {
         Self::read(Some(job), setting, text, known)
     }

@@ -36,7 +36,7 @@ struct Log {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Tally {
     rows: usize,
-    /// The same in any order.
+    /// The order of the rows does not change this sum.
     checksum: u64,
 }
 

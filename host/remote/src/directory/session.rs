@@ -47,12 +47,12 @@ impl Transport for Session {
     }
 
     async fn ping(&self) -> Result<(), RemoteError> {
-        self.request_blocking("a look at the directory", |_| Ok(())).await
+        self.request_blocking("a check of the directory", |_| Ok(())).await
     }
 
     async fn stat(&self, name: &str) -> Result<Found, RemoteError> {
         let wanted = name.to_owned();
-        let stat = self.request_blocking("a look", move |inner| inner.stat_blocking(&wanted)).await;
+        let stat = self.request_blocking("a check of a name", move |inner| inner.stat_blocking(&wanted)).await;
         found(stat.map(|stat| entry(name.to_owned(), &stat)))
     }
 

@@ -77,7 +77,7 @@ impl Client {
         if reply.code == 530 && ["not logged", "login", "log in"].iter().any(|words| reply.mentions(words)) {
             let why = format!("the server has ended our login: {reply}");
             self.timer.state.fail(why.clone());
-            // The publish has left, so only a look at the final name may show that it had no effect.
+            // The publish has left, so only an observation of the final name may show that it had no effect.
             return if command == "RNTO" {
                 RemoteError::refused(Refusal::Other, why)
             } else {

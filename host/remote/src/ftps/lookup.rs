@@ -1,7 +1,7 @@
 //! Finds out what is under a name, and what is in a folder.
 //!
 //! Absence counts as evidence, and many servers give one reply for a missing file, a closed folder and a directory. Such
-//! a reply is therefore followed by a look into the folder.
+//! a reply is therefore followed by a listing of the folder.
 
 use waybill_rules::job::facts::Entry;
 

@@ -118,7 +118,11 @@ impl Transport for Session {
     }
 
     async fn ping(&self) -> Result<(), RemoteError> {
-        self.request("a look", |inner| async move { inner.transport.probe().await.map_err(remote_error) }).await
+        self.request(
+            "a check of the connection",
+            |inner| async move { inner.transport.probe().await.map_err(remote_error) },
+        )
+        .await
     }
 
     async fn call(&self, call: Call) -> Result<ApiReply, RemoteError> {

@@ -139,7 +139,7 @@ impl Transport for Session {
 
     async fn stat(&self, name: &str) -> Result<Found, RemoteError> {
         let path = self.path(name)?;
-        let stat = self.request("a look", |inner| async move { inner.head(&path).await }).await;
+        let stat = self.request("a check of a name", |inner| async move { inner.head(&path).await }).await;
         found(stat.map(|meta| entry(name.to_owned(), &meta)))
     }
 

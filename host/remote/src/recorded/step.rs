@@ -265,7 +265,7 @@ impl RecordedBytes {
 impl fmt::Display for RecordedRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Stat { name } => write!(f, "a look at {name:?}"),
+            Self::Stat { name } => write!(f, "a check of {name:?}"),
             Self::List { directory, prefix, most } => {
                 write!(f, "a listing of {directory:?}, names that begin with {prefix:?}, at most {most}")
             }

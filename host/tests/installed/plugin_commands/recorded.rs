@@ -129,9 +129,9 @@ async fn plg_06_a_plugin_that_asks_for_something_else_fails_the_replay() -> anyh
     for (script, told) in [
         (
             "send,publish,list:.",
-            "differs from the recorded one: it was a look at \"contacts-K-1.csv\", now it is a listing of \".\"",
+            "differs from the recorded one: it was a check of \"contacts-K-1.csv\", now it is a listing of \".\"",
         ),
-        ("send,stat:{final},publish", "now it is a look at \"contacts-K-1.csv\""),
+        ("send,stat:{final},publish", "now it is a check of \"contacts-K-1.csv\""),
         ("send,publish", "differs from the recorded one"),
     ] {
         bundle.write("tests/one.toml", &case.replace("send,publish,stat:{final}", script))?;

@@ -47,7 +47,7 @@ impl Word {
         Self::new(self.at + start as u64, self.bytes.get(start..end).unwrap_or_default())
     }
 
-    /// The same without the blanks around it.
+    /// This word without the blanks around it.
     #[must_use]
     pub fn trim(&self) -> Self {
         let start = self.bytes.len() - self.bytes.trim_ascii_start().len();
