@@ -72,7 +72,7 @@ bench-console: ## Pages at a million jobs, beside their limit.
 	@cargo build --release --bin waybill
 	@tests/bench/console.sh
 
-screenshots: ## Pictures of every page in target/screenshots, and those of docs/guides/console.md.
+screenshots: ## Pictures of every page in target/screenshots, and those of docs/guides/deliveries/console.md.
 	@SCREENSHOTS=$$PWD/target/screenshots tests/installed.sh
 	@cp target/screenshots/{day,job}-light.png docs/pictures/
 

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/guides/monitoring.md has a paragraph for each.
+# Alert rules for Prometheus. docs/guides/operation/monitoring.md has a paragraph for each.
 # An installation is told from another by the labels job and namespace, which every rule keeps.
 # Every host reports the gauges of the whole installation, so they are joined with max.
 # The rules that also ask waybill_doctor_findings are quiet while those findings are acknowledged.

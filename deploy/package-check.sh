@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `make package-check`: installs the package in a new Debian root, and follows docs/guides/install.md to a delivered file.
+# `make package-check`: installs the package in a new Debian root, and follows docs/guides/operation/install.md to a delivered file.
 # In a second root, it runs the image's entry point as the Helm chart configures it, again to a delivered file.
 # It needs root. Processes and network are each root's own, so nothing of it outlives the check.
 set -euo pipefail

@@ -1,5 +1,5 @@
 """Moto's S3 server on loopback, as a partner would run a store: over TLS, one bucket, and one account that may do what
-docs/guides/directories-and-buckets.md asks for and nothing more. Moto checks each request's signature, with botocore's code, and each action.
+docs/guides/partners/directories-and-buckets.md asks for and nothing more. Moto checks each request's signature, with botocore's code, and each action.
 
 Prints the port that the machine chose, once it listens there.
 """

@@ -1,4 +1,4 @@
-# docs/guides/kubernetes.md explains these values. The chart creates no Secret, so no password is in a release.
+# docs/guides/operation/kubernetes.md explains these values. The chart creates no Secret, so no password is in a release.
 
 image:
   # Required. Build it from deploy/Dockerfile.

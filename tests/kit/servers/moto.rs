@@ -1,5 +1,5 @@
 //! Moto's S3 server, for one test each: a store that others wrote, over TLS, which checks signatures with botocore's code and
-//! lets its account do what `docs/guides/directories-and-buckets.md` asks for and nothing more.
+//! lets its account do what `docs/guides/partners/directories-and-buckets.md` asks for and nothing more.
 //!
 //! `tests/setup.sh` installs it. What lies in it is seen and put there by rclone: neither end of that is ours.
 

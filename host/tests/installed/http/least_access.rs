@@ -16,10 +16,10 @@ const REFUSED: [&str; 3] = ["job.statistics", "access.audit", "access.export_aud
 
 const ABOUT_ROLES: &str = "# Roles
 
-This page is generated from the code. [Access](../guides/access.md) says how to give roles.
+This page is generated from the code. [Access](../guides/operation/access.md) says how to give roles.
 
 Every role may do what `reader` may, `approver` may do what `downloader` may, and `admin` may do everything. The last column says
-which tokens can use an operation: any, only one that is not [limited to destinations](../guides/access.md#limit-a-token-to-destinations),
+which tokens can use an operation: any, only one that is not [limited to destinations](../guides/operation/access.md#limit-a-token-to-destinations),
 or only one for all tenants. The audit uses the same names for operations.
 ";
 

@@ -60,7 +60,7 @@ async fn ops_03_what_needs_a_person_reaches_webhooks_metrics_and_doctor_beside_a
     let read = |file| std::fs::read_to_string(repository().join(file));
     let (alerts, guide, dashboard) = (
         read("deploy/alerts.yml")?,
-        read("docs/guides/monitoring.md")?,
+        read("docs/guides/operation/monitoring.md")?,
         read("deploy/grafana.json")?.parse::<Value>()?,
     );
     let all = |pattern, text: &str| -> Vec<String> {

@@ -67,7 +67,8 @@ mod tests {
             let unmet = unmet(LOCK, &version.parse().unwrap()).unwrap();
             assert_eq!(unmet.is_empty(), expected, "{version}: {unmet:?}");
         }
-        for guide in [include_str!("../template/javascript.md"), include_str!("../../../../../docs/guides/plugins.md")]
+        for guide in
+            [include_str!("../template/javascript.md"), include_str!("../../../../../docs/guides/partners/plugins.md")]
         {
             assert!(guide.contains("Node.js 20.19 or later in version 20, or 22.12 or later"), "{guide}");
         }

@@ -163,7 +163,7 @@ impl Answers {
         Ok(())
     }
 
-    /// The steps of docs/guides/rows.md after a restore, with the rows that the partner says it accepts.
+    /// The steps of docs/guides/partners/rows.md after a restore, with the rows that the partner says it accepts.
     pub fn commits_were_lost(&self, world: &World, dice: &mut StdRng) -> anyhow::Result<()> {
         self.decide(world, dice)?;
         let on_record =

@@ -169,7 +169,7 @@ impl Machines {
         Ok(())
     }
 
-    /// A failover goes undeclared, under running hosts. A restore follows docs/guides/restore.md, but host 0 is only paused.
+    /// A failover goes undeclared, under running hosts. A restore follows docs/guides/operation/restore.md, but host 0 is only paused.
     async fn lose_commits(&mut self, world: &World, is_failover: bool, dice: &mut StdRng) -> anyhow::Result<()> {
         let postgres = self.postgres.take().unwrap();
         let (kept, cancellations) =

@@ -51,7 +51,7 @@ pub async fn settle(world: &World) -> anyhow::Result<()> {
     settled.await.with_context(|| open.last().map(|job| world.acme.explain(text(&job["job"])).said).unwrap_or_default())
 }
 
-/// The steps of docs/guides/restore.md from the third on.
+/// The steps of docs/guides/operation/restore.md from the third on.
 pub async fn accept_loss(world: &World, dice: &mut StdRng) -> anyhow::Result<()> {
     anyhow::ensure!(world.api.get("database").await?["on_hold"] == true, "the loss went unnoticed");
     world.orphans.borrow_mut().extend(world.partner.temporary_files()?);

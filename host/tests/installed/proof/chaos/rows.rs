@@ -120,7 +120,7 @@ impl Rows {
         world.api.insist("POST jobs", &json!({ "destination": destination, "delivery_key": key })).await.map(|_| key)
     }
 
-    /// The steps of docs/guides/rows.md after a restore. The latest changes are simply sent again.
+    /// The steps of docs/guides/partners/rows.md after a restore. The latest changes are simply sent again.
     pub fn commits_were_lost(&self, world: &World) -> anyhow::Result<()> {
         let files = arrived_after(world, 0)?;
         self.notes.borrow_mut().losses.push(files.len());
