@@ -3,7 +3,7 @@
 use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED};
 
 use super::{BY_FILE, MANIFEST, answer, read_answers};
-use crate::rows::{add, ids, payments};
+use crate::rows::{add, dump_while_stopped, ids, payments};
 
 const CSV: &str = "builtin = 'csv'\nname = 'out/*.csv'";
 const HEADER: &str = "file,row,result,reason\n";
@@ -59,7 +59,7 @@ async fn an_old_refusal_does_not_follow_its_row_and_a_restore_forgets_releases()
     let host = acme.host().await?;
     acme.delivered("a").await?;
     answer(&acme, "1.csv", "row,result\n1,ok\n2,rejected\n").await?;
-    acme.ok("pg_dump --clean --exclude-schema source $DB >dump.sql");
+    let host = dump_while_stopped(&acme, host).await?;
     acme.ok("waybill row release --job a --refused --reason mended");
     acme.delivered("b").await?;
     // The partner's list grows through the day.

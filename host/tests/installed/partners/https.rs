@@ -98,10 +98,11 @@ async fn the_commit_is_sent_once_and_only_agreed_statuses_prove_anything() -> an
             "refused" => assert!(story.contains("you sent Bearer (a secret)"), "{story}"),
             "expired" | "moved" => {
                 acme.run("waybill partner check blind").says(0, &["still needs attention"]);
-                acme.ok("waybill destination resume blind");
             }
             _ => {}
         }
+        // After a lost reply too, because the next job would wait until the host tries the destination again.
+        acme.ok(&format!("waybill destination resume {partner}"));
     }
     assert!(api.log().iter().all(|logged| logged.request.method != "POST" || logged.request.target == "/imports"));
     assert_eq!(api.imports("silent"), [CSV]);

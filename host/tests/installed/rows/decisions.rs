@@ -7,7 +7,7 @@ use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 
 use crate::http::console::browse;
 
-use super::{DESTINATIONS, add, ids, next_file, payments, sql};
+use super::{DESTINATIONS, add, dump_while_stopped, ids, next_file, payments, sql};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn rows_are_found_skipped_and_released_and_a_dry_run_changes_nothing() -> anyhow::Result<()> {
@@ -78,7 +78,7 @@ async fn after_a_restore_jobs_wait_until_the_rows_of_the_lost_time_are_named() -
     let acme = payments(&[KEEPS], "changes", "").await?;
     let host = acme.host().await?;
     acme.delivered("a").await?;
-    acme.ok("pg_dump --clean --exclude-schema source $DB >dump.sql");
+    let host = dump_while_stopped(&acme, host).await?;
     sql(&acme, "INSERT INTO source.payments VALUES (3), (4)");
     assert_eq!(next_file(&acme, "lost").await?, [3, 4]);
     host.stop();

@@ -5,7 +5,7 @@ mod decisions;
 mod promise;
 mod told;
 
-use waybill_tests::SftpPartner;
+use waybill_tests::{Process, SftpPartner};
 
 const DESTINATIONS: &str = "partners/acme/destinations.toml";
 
@@ -43,4 +43,12 @@ async fn next_file(acme: &SftpPartner, key: &str) -> anyhow::Result<Vec<u32>> {
 
 pub(super) fn ids(acme: &SftpPartner, key: &str) -> Vec<u32> {
     lines(acme, key).iter().map(|line| line.split(',').next().unwrap().parse().unwrap()).collect()
+}
+
+/// Stops the host, writes Waybill's tables to `dump.sql`, and starts a new host. A running host could hold the destination's
+/// one session slot, and after the restore the test would wait up to a minute for that slot to expire.
+pub async fn dump_while_stopped(acme: &SftpPartner, host: Process) -> anyhow::Result<Process> {
+    host.stop();
+    acme.ok("pg_dump --clean --exclude-schema source $DB >dump.sql");
+    acme.serve(&["acme"]).await
 }
