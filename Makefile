@@ -95,7 +95,7 @@ prepare: ## Checks every SQL statement against the schema of migrations/ and wri
 lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@cargo fmt --all --check
 	@rustfmt --check --edition 2024 plugins/examples/*/*/src/lib.rs host/src/cli/plugin/template/rust/*.rs.txt host/postgres/no-roots/src/lib.rs
-	@shellcheck .ci/run .cargo/rustc.sh tests/*.sh tests/bench/*.sh tests/released/*.sh plugins/*.sh host/console/vendor/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
+	@shellcheck .ci/run .ci/cache .cargo/rustc.sh tests/*.sh tests/bench/*.sh tests/released/*.sh plugins/*.sh host/console/vendor/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
 	@promtool check rules deploy/alerts.yml
 	@promtool test rules tests/alerts.yml
 	@tests/setup.sh tools

@@ -121,6 +121,8 @@ build() {
 all_javascript() {
     local lock=plugins/javascript/package-lock.json world
     use_node
+    # Tests and linters use the tools too, also where nothing is built here.
+    tools_of javascript "$lock" >/dev/null
     for world in builder destination; do
         build "javascript-$world" javascript "plugins/javascript/$world.js" "$world" "$lock"
     done
@@ -128,6 +130,7 @@ all_javascript() {
 
 all_python() {
     local lock=plugins/python/requirements.txt world
+    tools_of python "$lock" >/dev/null
     for world in builder destination; do
         build "python-$world" python "plugins/python/$world.py" "$world" "$lock"
     done

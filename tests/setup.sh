@@ -145,14 +145,16 @@ plugins() {
 
 # The Python packages of tests/$1, installed once for each list of them: the file `complete` comes last.
 python_packages() {
-    local list=tests/$1/requirements.txt directory=target/$1/python digest
+    local list=tests/$1/requirements.txt directory=target/$1/python digest compile=--compile
     digest=$(sha256sum <"$list")
     if [ "$(cat "$directory/complete" 2>/dev/null)" = "$digest" ]; then return; fi
     step "installing $list into $directory"
     rm -rf "$directory"
     mkdir -p "$directory"
     python3 -m venv "$directory"
-    "$directory/bin/python" -m pip install --quiet --disable-pip-version-check --no-deps -r "$list" >&2
+    # Most modules of the tools are never imported. Servers and the benchmarks' peers have to start quickly.
+    if [ "$1" = tools ]; then compile=--no-compile; fi
+    "$directory/bin/python" -m pip install --quiet --disable-pip-version-check "$compile" --no-deps -r "$list" >&2
     printf '%s\n' "$digest" >"$directory/complete"
 }
 
