@@ -108,6 +108,9 @@ impl Subscription {
     /// It listens before it polls, so that nothing published in between has to wait for the next poll. The future may
     /// be dropped, like that of [`Receiver::receive`].
     pub async fn next(&mut self, served: impl Fn() -> Vec<Uuid>, most: u32) -> Result<Vec<Wakeup>, BrokerError> {
+        // The first pause varies. Otherwise hosts would poll in a fixed order, and a host that keeps handing a wake-up
+        // back could get it nearly every time.
+        let mut pause = self.poll.mul_f64(rand::random_range(0.1..=1.0));
         loop {
             self.listen().await;
             let mut served = served();
@@ -119,11 +122,11 @@ impl Subscription {
                 self.last_received.extend(received.iter().map(|wakeup| (wakeup.destination, now)));
                 return Ok(received);
             }
-            let (again, poll) = (self.again(), self.poll);
+            let again = self.again();
             tokio::select! {
                 () = self.hint(&served) => {}
                 () = again.notified() => {}
-                () = tokio::time::sleep(poll) => {}
+                () = tokio::time::sleep(pause) => pause = self.poll,
             }
         }
     }

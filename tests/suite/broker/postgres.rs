@@ -1,5 +1,5 @@
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use serde_json::json;
@@ -111,6 +111,26 @@ async fn brk_03_a_long_backlog_of_one_destination_keeps_no_other_waiting() -> an
         assert_eq!(received, in_turn.map(|one| jobs[one]), "{most} at a time");
     }
     Ok(())
+}
+
+/// With a fixed rhythm, the same host would poll first each time that the wake-up comes back.
+#[tokio::test]
+async fn a_worker_that_hands_a_wakeup_back_does_not_poll_in_a_fixed_rhythm() -> anyhow::Result<()> {
+    const POLL: Duration = Duration::from_secs(2);
+    let db = SeededDatabase::new().await?;
+    publish(&publisher(&db).await?, db.queued().await?).await?;
+    let receiver = receiver(&db, "worker-1");
+    let mut subscription = receiver.clone().subscribe(POLL);
+    let mut wakeup = one(&db, "worker-1").await?;
+    for _ in 0..20 {
+        assert!(receiver.hand_back(&wakeup, POLL / 10).await?);
+        let began = Instant::now();
+        wakeup = subscription.next(|| vec![db.destination], 1).await?.pop().context("no wake-up")?;
+        if began.elapsed() < POLL {
+            return Ok(());
+        }
+    }
+    anyhow::bail!("the worker waited a whole interval each time")
 }
 
 #[tokio::test]
