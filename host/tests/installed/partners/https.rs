@@ -98,11 +98,13 @@ async fn the_commit_is_sent_once_and_only_agreed_statuses_prove_anything() -> an
             "refused" => assert!(story.contains("you sent Bearer (a secret)"), "{story}"),
             "expired" | "moved" => {
                 acme.run("waybill partner check blind").says(0, &["still needs attention"]);
+                acme.ok("waybill destination resume blind");
             }
+            // This skips one delay, and keeps the next from doubling. After "silent" and "late", the host must
+            // try the destination again by itself.
+            "found" => drop(acme.ok("waybill destination resume seeing")),
             _ => {}
         }
-        // After a lost reply too, because the next job would wait until the host tries the destination again.
-        acme.ok(&format!("waybill destination resume {partner}"));
     }
     assert!(api.log().iter().all(|logged| logged.request.method != "POST" || logged.request.target == "/imports"));
     assert_eq!(api.imports("silent"), [CSV]);
