@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo test check mutants-sql services plugins prepare lint deny clean-services package package-check chart-check examples crash-matrix chaos fuzz mysql-check large-object-check scale-check bench bench-quick bench-api bench-console screenshots
+.PHONY: help demo test test-all quick upgrade-check check mutants-sql services plugins prepare lint deny clean-services package package-check chart-check examples simulation crash-matrix chaos fuzz mysql-check large-object-check scale-check bench bench-quick bench-api bench-console screenshots
 
 # What `cargo clippy -- -D warnings` sets. With it, `cargo doc` takes our crates as clippy has checked them, and does not check them again.
 AS_CLIPPY = RUSTC_WORKSPACE_WRAPPER=$$(rustc --print sysroot)/bin/clippy-driver CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__
@@ -14,8 +14,18 @@ demo: ## A delivery from beginning to end, with a private PostgreSQL and private
 	@tests/setup.sh packages
 	@cargo run --release --bin waybill -- demo
 
-test: ## All set-up, then all tests. Stops at the end what it started.
+test: ## All set-up, then the tests of every guarantee. Stops at the end what it started.
 	@tests/run.sh
+
+test-all: test chart-check ## Also further servers, a second PostgreSQL, Helm and plugins with libraries. Needs micromamba.
+	@tests/wide.sh
+
+quick: ## Some tests after an edit, with our own crates unoptimised: TESTS='--test suite functions::'.
+	@tests/quick.sh $(TESTS)
+
+upgrade-check: ## Builds the latest release, whose host must deliver through our migrations and beside a new host.
+	@tests/released/build.sh
+	@tests/long.sh --run-ignored only database::released_host::
 
 check: ## Formatting, lints and unit tests of the crates that you changed, or of CRATES="store rules".
 	@tests/check.sh $(CRATES)
@@ -38,14 +48,17 @@ examples: ## Builds the bundles of plugins/examples with their libraries, and ha
 	@tests/setup.sh examples
 	@tests/long.sh --run-ignored only plugin_commands::
 
+simulation: ## A simulated year of late rows, edits and restores for each of SEEDS=1-200.
+	@SEEDS=$(or $(SEEDS),1-200) tests/long.sh simulation::
+
 crash-matrix: ## Every point of a delivery with kill, freeze and cut. About 15 minutes.
 	@tests/long.sh --run-ignored only del_11_every_cell
 
 chaos: ## Three hosts under random clients and faults, with SEED=1 for MINUTES=20. Needs root.
 	@CHAOS_SEED=$(or $(SEED),1) CHAOS_MINUTES=$(or $(MINUTES),20) tests/long.sh proof::chaos::
 
-fuzz: ## Five of our parsers on random input, each for MINUTES=1, from a new SEED.
-	@FUZZ_SEED=$(or $(SEED),$$SRANDOM) FUZZ_SECONDS=$$((60 * $(or $(MINUTES),1))) tests/long.sh fuzz::
+fuzz: ## Our parsers and the readers of answers on random input, each for MINUTES=1, from a new SEED.
+	@FUZZ_SEED=$(or $(SEED),$$SRANDOM) FUZZ_SECONDS=$$((60 * $(or $(MINUTES),1))) tests/long.sh $(addprefix -p ,waybill-tests waybill-remote waybill-source pain002-answers x12-answers csv-answers) fuzz::
 
 mysql-check: ## The tests that use MariaDB, with conda-forge's MySQL in its place.
 	@programs=$$(tests/setup.sh mysql); TEST_MYSQL=$$programs tests/long.sh mysql
@@ -76,7 +89,7 @@ screenshots: ## Pictures of every page in target/screenshots, and those of docs/
 	@SCREENSHOTS=$$PWD/target/screenshots tests/installed.sh
 	@cp target/screenshots/{day,job}-light.png docs/pictures/
 
-mutants-sql: ## Takes each predicate of each SQL statement out and expects a test to fail. Long; goes on where it stopped.
+mutants-sql: ## Takes each predicate of each SQL statement and function out and expects a test to fail. Long; goes on where it stopped.
 	@tests/setup.sh
 	@tests/setup.sh services
 	@cargo run --release --example mutants-sql -- $(ARGUMENTS)
@@ -89,27 +102,27 @@ plugins: ## Builds the plugins into target/plugins.
 	@tests/setup.sh packages
 	@tests/setup.sh plugins
 
-prepare: ## Checks every SQL statement against the schema of migrations/ and writes .sqlx and schema.sql anew.
+prepare: ## Writes a migration from the changes in sql/, checks all SQL, and writes .sqlx and schema.sql anew.
 	@tests/prepare.sh
 
 lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@cargo fmt --all --check
 	@rustfmt --check --edition 2024 plugins/examples/*/*/src/lib.rs host/src/cli/plugin/template/rust/*.rs.txt host/postgres/no-roots/src/lib.rs
-	@shellcheck .ci/run .ci/cache .cargo/rustc.sh tests/*.sh tests/bench/*.sh tests/released/*.sh plugins/*.sh host/console/vendor/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
+	@shellcheck .ci/run .ci/cache .cargo/*.sh tests/*.sh tests/bench/*.sh tests/released/*.sh plugins/*.sh host/console/vendor/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
 	@promtool check rules deploy/alerts.yml
 	@promtool test rules tests/alerts.yml
 	@tests/setup.sh tools
-	@target/tools/python/bin/ruff check --quiet --no-cache tests/bench tests/tools tests/servers tests/released plugins/python/*.py plugins/examples/workbook host/src/cli/plugin/build/python
+	@target/tools/python/bin/ruff check --quiet --no-cache tests/bench tests/tools tests/servers tests/released plugins/python/*.py plugins/examples/workbook host/src/cli/plugin/build/python host/tests/installed/plugin_commands/mistakes.py
 	@target/tools/python/bin/ruff check --quiet --no-cache --line-length 120 host/src/cli/plugin/template/python
 	@tests/setup.sh bench
-	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released tests/tools/write_schema.py tests/tools/kubelet.py
+	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released tests/tools/write_schema.py tests/tools/sql_sources.py tests/tools/kubelet.py
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports plugins/examples/workbook/builder
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports host/src/cli/plugin/{build,template}/python
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports tests/tools/clients
 	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/bench tests/tools plugins/javascript/*.js host/src/cli/plugin/template/javascript/*.js
 	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/console/assets tests/tools/{browser,flows}.js tests/tools/clients/*.ts
 	@target/tools/node/node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --target es2022 --module es2022 host/console/assets/*.{js,ts}
-	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/src/cli/plugin/{build/javascript/*.js,template/typescript/*.ts} plugins/examples/*/answers/*.ts host/tests/installed/plugin_commands/*.ts
+	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/src/cli/plugin/{build/javascript/*.js,template/typescript/*.ts} plugins/examples/*/answers/*.ts host/tests/installed/plugin_commands/*.{js,ts}
 	@plugins/lint-typescript.sh
 	@cargo clippy --release --all-targets -- -D warnings
 	@cargo clippy --release -p waybill -p waybill-tests -p bench-probe --example bench-probe -- -D warnings

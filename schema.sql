@@ -1,6 +1,6 @@
 -- The schema that the files in migrations/ lead to: first the tables, then the views, then the functions, each by name.
 --
--- `make prepare` generates this file. To change the schema, add a migration and run that command.
+-- `make prepare` generates this file. To change the schema, edit sql/ or add a migration, and run that command.
 -- The file is for reading. Only `waybill migrate` sets a database up, and it also inserts the rows of the `allowed_*` tables.
 
 CREATE TABLE _sqlx_migrations (
@@ -146,13 +146,15 @@ CREATE TABLE answer_folders (
     token uuid,
     -- When another host may begin a round.
     expires_at timestamp with time zone,
+    -- When to fetch the files that the last round has left for later.
+    due_at timestamp with time zone,
     CONSTRAINT ck_answer_folders_problem CHECK (((problem IS NULL) = (problem_since IS NULL)))
 );
 ALTER TABLE answer_folders ADD CONSTRAINT answer_folders_pkey PRIMARY KEY (destination_id);
 ALTER TABLE answer_folders ADD CONSTRAINT answer_folders_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
 GRANT SELECT ON answer_folders TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
-GRANT UPDATE (listed_at, problem, problem_since, token, expires_at) ON answer_folders TO waybill_worker;
+GRANT UPDATE (listed_at, problem, problem_since, token, expires_at, due_at) ON answer_folders TO waybill_worker;
 
 -- The findings of an answer that name the same delivery.
 CREATE TABLE answer_parts (
@@ -188,6 +190,14 @@ CREATE TABLE answer_parts (
     named_rows integer DEFAULT 0 NOT NULL,
     -- How many of those are refusals.
     refusals integer DEFAULT 0 NOT NULL,
+    -- How many rows the partner found in the file, if the answer says so.
+    counted_rows bigint,
+    -- How many rows the partner counts as accepted, if the answer says so.
+    counted_accepted bigint,
+    -- How many rows the partner counts as not decided, if the answer says so.
+    counted_pending bigint,
+    -- How many rows the partner counts as refused, if the answer says so.
+    counted_refused bigint,
     CONSTRAINT ck_answer_parts_tied CHECK ((((job_id IS NULL) = (tied_by IS NULL)) AND ((job_id IS NULL) = (why_untied IS NOT NULL)))),
     CONSTRAINT ck_answer_parts_why CHECK ((why_untied = ANY (ARRAY['fits_none'::text, 'fits_several'::text, 'names_nothing'::text, 'repeated'::text, 'other_rows'::text, 'after_loss'::text])))
 );
@@ -320,13 +330,15 @@ CREATE TABLE api_tokens (
     kind text DEFAULT 'token'::text NOT NULL,
     -- False for a sign-in link whose name somebody merely typed, and for the session that it starts.
     proves_name boolean DEFAULT true NOT NULL,
+    -- Who has issued this token, or a token with which it was obtained. Null if 0.3.0 or an earlier release issued it.
+    issuers text[],
     CONSTRAINT api_tokens_kind_check CHECK ((kind = ANY (ARRAY['token'::text, 'session'::text, 'link'::text]))),
     CONSTRAINT ck_api_tokens_sha256 CHECK ((octet_length(sha256) = 32))
 );
 ALTER TABLE api_tokens ADD CONSTRAINT api_tokens_pkey PRIMARY KEY (id);
 ALTER TABLE api_tokens ADD CONSTRAINT api_tokens_sha256_key UNIQUE (sha256);
-GRANT INSERT (id, name, sha256, tenant_id, roles, created_by, expires_at, grants, kind, proves_name) ON api_tokens TO
-    waybill_api;
+GRANT INSERT (id, name, sha256, tenant_id, roles, created_by, expires_at, grants, kind, proves_name, issuers) ON
+    api_tokens TO waybill_api;
 GRANT SELECT ON api_tokens TO waybill_api;
 GRANT UPDATE (revoked_at, last_used_at) ON api_tokens TO waybill_api;
 
@@ -462,7 +474,9 @@ CREATE TABLE deliveries (
     -- For a member: its place in the order in which the files of its set leave, from 1.
     position_in_set integer,
     -- For a resend: why, in the words of its creator.
-    resend_reason text
+    resend_reason text,
+    -- The rules for approvals of the destinations from which a job of this delivery was moved. They still apply.
+    carried_rules jsonb
 );
 ALTER TABLE deliveries ADD CONSTRAINT ck_deliveries_key CHECK (((delivery_key <> ''::text) AND (octet_length(COALESCE(partner_key, delivery_key)) <= 200))) NOT VALID;
 ALTER TABLE deliveries ADD CONSTRAINT pk_deliveries PRIMARY KEY (tenant_id, delivery_key);
@@ -553,7 +567,9 @@ CREATE TABLE destination_versions (
     -- The parameters that every job without a finished file needs. Null if the builder may supply parameters itself.
     required_parameters text[],
     -- The required parameters that cannot be empty, because the query casts them to a type such as date.
-    typed_parameters text[] DEFAULT '{}'::text[] NOT NULL
+    typed_parameters text[] DEFAULT '{}'::text[] NOT NULL,
+    -- The account and folder to which it delivers. Null if only hosts of 0.3.0 have served it.
+    receiver text
 );
 ALTER TABLE destination_versions ADD CONSTRAINT destination_versions_pkey PRIMARY KEY (destination_id, digest);
 CREATE UNIQUE INDEX uq_destination_versions_in_force ON destination_versions USING btree (destination_id) WHERE (in_force_since IS NOT NULL);
@@ -609,6 +625,8 @@ CREATE TABLE destinations (
     tenant_name text,
     -- Its server refused a login while we had another session there. Until then, the endpoint gets one at a time.
     one_session_until timestamp with time zone,
+    -- Until when its server has asked us to wait, with Retry-After.
+    asked_wait_until timestamp with time zone,
     CONSTRAINT ck_destinations_attention CHECK (((attention_since IS NULL) = (attention_why IS NULL))),
     CONSTRAINT ck_destinations_pause CHECK ((pause_failures >= 0)),
     CONSTRAINT ck_destinations_paused CHECK ((num_nonnulls(paused_at, paused_until) =
@@ -1084,7 +1102,12 @@ CREATE TABLE incidents (
     -- What was announced. It is null while more members are awaited.
     announced jsonb,
     -- The event that announced it, which a purge may have removed.
-    event_id bigint
+    event_id bigint,
+    -- The incident, with the nil id as its tenant, that tells mail and chat of this cause for several tenants.
+    joint_id bigint,
+    -- The incident whose findings appeared as its own vanished. They may be the same in other words, so it does not end
+    -- before that one.
+    successor_id bigint
 );
 ALTER TABLE incidents ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE incidents ADD CONSTRAINT incidents_pkey PRIMARY KEY (id);
@@ -1121,6 +1144,10 @@ CREATE TABLE job_answers (
     raised_at timestamp with time zone NOT NULL,
     -- No look has been requested since the result changed.
     needs_look boolean NOT NULL,
+    -- The partner counts fewer rows than the file had, or more refusals than it names.
+    counts_disagree boolean DEFAULT false NOT NULL,
+    -- The answers refuse a part of the file, and do not say that any of it was accepted.
+    shows_no_acceptance boolean DEFAULT false NOT NULL,
     CONSTRAINT ck_job_answers_result CHECK ((result = ANY (ARRAY['received'::text, 'accepted'::text, 'partly_accepted'::text, 'refused'::text])))
 );
 ALTER TABLE job_answers ADD CONSTRAINT job_answers_pkey PRIMARY KEY (job_id);
@@ -1166,6 +1193,8 @@ CREATE TABLE kept_files (
     approved_at timestamp with time zone,
     -- That person was signed in or had a token, and has neither created nor edited the job.
     approved_by_second_person boolean DEFAULT false NOT NULL,
+    -- The author of the job who had issued the token of the latest approval, if an author had.
+    token_issued_by text,
     CONSTRAINT ck_kept_files_approved CHECK ((((approved_by IS NULL) = (approved_at IS NULL)) AND ((approved_by IS NOT NULL) OR (NOT approved_by_second_person)))),
     CONSTRAINT ck_kept_files_fixed CHECK ((is_fixed OR ((waits_because IS NULL) AND (NOT needs_second_person))))
 );
@@ -1245,6 +1274,19 @@ GRANT UPDATE (owner, token, expires_at) ON looks TO waybill_worker;
 GRANT UPDATE (purpose, next_at, until, ended_at) ON looks TO waybill_api, waybill_corrector;
 GRANT UPDATE (purpose, next_at, until, looks, owner, token, expires_at, last_found, ended_at) ON looks TO
     waybill_reconciler;
+
+-- How many rows each member of a set had in a job's latest build, also within an archive.
+CREATE TABLE member_sizes (
+    -- The job that built the set.
+    job_id uuid NOT NULL,
+    -- The rows by the member's name, as partner.toml writes it.
+    sizes jsonb NOT NULL
+);
+ALTER TABLE member_sizes ADD CONSTRAINT member_sizes_pkey PRIMARY KEY (job_id);
+ALTER TABLE member_sizes ADD CONSTRAINT member_sizes_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id) ON DELETE CASCADE;
+GRANT INSERT (job_id, sizes) ON member_sizes TO waybill_worker;
+GRANT SELECT ON member_sizes TO waybill_worker;
+GRANT UPDATE (sizes) ON member_sizes TO waybill_worker;
 
 -- The migrations that older programs may run on. A program runs on a newer schema only if each migration that it does
 -- not know has a row here that admits it.
@@ -1548,13 +1590,46 @@ GRANT INSERT (statement, declared_by) ON restores TO waybill_corrector;
 GRANT SELECT ON restores TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
+-- The row's position in it.
+CREATE TABLE row_amounts (
+    -- The batch.
+    batch_id bigint NOT NULL,
+    "position" integer NOT NULL,
+    -- The digest of the row's key.
+    key uuid NOT NULL,
+    -- The value of the column that the query names as its amount.
+    amount numeric NOT NULL,
+    -- Its currency. It is empty if the query names none.
+    currency text NOT NULL
+);
+ALTER TABLE row_amounts ADD CONSTRAINT row_amounts_pkey PRIMARY KEY (batch_id, "position");
+GRANT INSERT ON row_amounts TO waybill_worker;
+
+-- The last balance of each destination.
+CREATE TABLE row_balances (
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- When a host runs the next balance, if the rules ask for one.
+    due_at timestamp with time zone NOT NULL,
+    -- The queries that were balanced last.
+    query_digest text,
+    -- When the last balance ended.
+    ended_at timestamp with time zone,
+    -- What it found. It has no key of a row.
+    sentence text,
+    -- It could not read the source to the end.
+    has_failed boolean DEFAULT false NOT NULL
+);
+ALTER TABLE row_balances ADD CONSTRAINT row_balances_pkey PRIMARY KEY (destination_id);
+ALTER TABLE row_balances ADD CONSTRAINT row_balances_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+
 -- The rows that one build has taken from one query, or that a person has skipped or released.
 CREATE TABLE row_batches (
     -- A later batch of a record has a higher id, and newer versions of rows.
     id bigint NOT NULL,
     -- The record.
     record_id integer NOT NULL,
-    -- file, skip or release.
+    -- file, skip, release or balance.
     kind text NOT NULL,
     -- The job that built the file.
     job_id uuid,
@@ -1598,9 +1673,34 @@ CREATE TABLE row_batches (
     was_passed boolean DEFAULT false NOT NULL,
     -- When it last gave up positions. Every batch that begins later can take their rows.
     returned_at timestamp with time zone,
+    -- Its returned rows become debts. False under send = "all", and for what had ended before debts were stored.
+    counts_debts boolean DEFAULT false NOT NULL,
+    -- A debt may name it as its batch.
+    has_debts boolean DEFAULT false NOT NULL,
+    -- A person has said that its rows must not go into another file.
+    holds_returned boolean DEFAULT false NOT NULL,
+    -- It was offered every row that was due.
+    is_whole boolean DEFAULT false NOT NULL,
+    -- The value of :period_end, if the query uses it.
+    period_end timestamp with time zone,
+    -- The source had all changes up to this time.
+    source_time timestamp with time zone,
+    -- For a balance: how far it moved :delivered_until back.
+    horizon timestamp with time zone,
+    -- It takes at most this many rows.
+    max_rows integer,
+    -- The due rows that it left owed: those past max_rows, and bad or held ones.
+    rows_left integer DEFAULT 0 NOT NULL,
+    -- How many fewer rows the builder reported than it got. It is 0 again once a person has dealt with them.
+    rows_dropped integer DEFAULT 0 NOT NULL,
+    -- While its file waits: how many of its rows the latest build has been offered.
+    rows_seen integer DEFAULT 0 NOT NULL,
+    -- While its file waits: how many of its rows the latest whole build was not offered.
+    rows_gone integer DEFAULT 0 NOT NULL,
     CONSTRAINT ck_row_batches_kind CHECK (
 CASE kind
     WHEN 'file'::text THEN ((num_nonnulls(job_id, attempt_id) = 2) AND (num_nonnulls(decided_by, reason) = 0))
+    WHEN 'balance'::text THEN (num_nonnulls(job_id, attempt_id, decided_by, reason) = 0)
     ELSE ((kind = ANY (ARRAY['skip'::text, 'release'::text])) AND (num_nonnulls(job_id, attempt_id) = 0) AND (num_nonnulls(decided_by, reason) = 2))
 END)
 );
@@ -1608,14 +1708,49 @@ ALTER TABLE row_batches ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE row_batches ADD CONSTRAINT row_batches_pkey PRIMARY KEY (id);
 CREATE INDEX ix_row_batches_built ON row_batches USING btree (record_id, COALESCE(built_at, 'infinity'::timestamp with time zone));
 CREATE INDEX ix_row_batches_covers ON row_batches USING btree (record_id, scope_digest, covers_until) WHERE (covers_until IS NOT NULL);
+CREATE INDEX ix_row_batches_debts ON row_batches USING btree (record_id) WHERE has_debts;
 CREATE INDEX ix_row_batches_job ON row_batches USING btree (job_id) WHERE (job_id IS NOT NULL);
+CREATE INDEX ix_row_batches_order ON row_batches USING btree (record_id, id);
 CREATE INDEX ix_row_batches_revived ON row_batches USING btree (record_id, revived_at) WHERE (revived_at IS NOT NULL);
 CREATE INDEX ix_row_batches_unsettled ON row_batches USING btree (record_id) WHERE (is_open OR (held <> applied));
-CREATE TRIGGER note_returned_rows BEFORE UPDATE OF held ON row_batches FOR EACH ROW WHEN ((NOT (old.held <@ new.held))) EXECUTE FUNCTION note_returned_rows();
 ALTER TABLE row_batches ADD CONSTRAINT row_batches_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
 ALTER TABLE row_batches ADD CONSTRAINT row_batches_record_id_fkey FOREIGN KEY (record_id) REFERENCES row_records(id);
 GRANT SELECT ON row_batches TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
+
+-- The row's position in that batch.
+CREATE TABLE row_debts (
+    -- The digest of the row's key.
+    key uuid NOT NULL,
+    -- The batch that found the row first. The query reaches back as far as it did for that batch.
+    batch_id bigint NOT NULL,
+    -- The batches that owe the row. A range may also span batches of other records, which mean nothing here.
+    owed_by int8multirange NOT NULL,
+    -- The digest of the row's newest values.
+    digest bigint,
+    -- due: it goes into the next file. bad: the builder fails on it. held: a person holds it. late: only a balance
+    -- finds it. unsure: it is late, and may have left.
+    why text NOT NULL,
+    -- The latest batch that was offered the row.
+    seen_by bigint NOT NULL,
+    -- Its batch left it for a later file, so a decision about the file of that batch is not about this row.
+    is_surplus boolean DEFAULT false NOT NULL,
+    -- A later build should have been offered the row, and was not.
+    is_missing boolean DEFAULT false NOT NULL,
+    -- The batch that has the row now. The debt ends when that has arrived.
+    carried_by bigint,
+    "position" integer,
+    -- The row does not leave by itself.
+    needs_person boolean GENERATED ALWAYS AS (((carried_by IS NULL) AND (is_missing OR (why <> 'due'::text)))) STORED NOT NULL,
+    -- The values of the key, for a bad row and for one that a balance has found.
+    words text[],
+    -- For a bad row: the builder's message, which may quote values.
+    cause text,
+    CONSTRAINT ck_row_debts_why CHECK ((why = ANY (ARRAY['due'::text, 'bad'::text, 'held'::text, 'late'::text, 'unsure'::text])))
+);
+ALTER TABLE row_debts ADD CONSTRAINT row_debts_pkey PRIMARY KEY (key);
+CREATE INDEX ix_row_debts_batch ON row_debts USING btree (batch_id, needs_person, upper(owed_by));
+CREATE INDEX ix_row_debts_carrier ON row_debts USING btree (carried_by) WHERE (carried_by IS NOT NULL);
 
 -- The row's place in the result of the query, from 0, counting the rows that were withheld.
 CREATE TABLE row_entries (
@@ -1676,6 +1811,26 @@ CREATE TABLE row_records (
     known_system bigint NOT NULL,
     -- Its timeline.
     known_timeline bigint NOT NULL,
+    -- The address at which its rows have arrived. Null until a host has reported one.
+    receiver text,
+    -- The databases that are known to hold its rows.
+    sources text[] DEFAULT '{}'::text[] NOT NULL,
+    -- The types of the key's columns, as far as they decide how a key is spelt.
+    key_type text,
+    -- What a person must answer before jobs go on: other_source, other_key_type, purged or takeover.
+    question text,
+    -- The new source, the new type, the digest of the new scope, or the id of the earlier destination.
+    question_about text,
+    -- For a record that a person's answer has set aside: the name of its query.
+    former_query text,
+    -- A purge has forgotten rows that were found up to this time.
+    purged_until timestamp with time zone,
+    -- The scopes that a person has allowed to begin in 1970 after a purge.
+    scopes_past_purge bytea[] DEFAULT '{}'::bytea[] NOT NULL,
+    -- A balance that reaches further back may meet rows that a restore or a new key has forgotten.
+    checked_since timestamp with time zone DEFAULT '-infinity'::timestamp with time zone NOT NULL,
+    -- The last batch before the latest restore was confirmed.
+    restored_after bigint,
     CONSTRAINT ck_row_records_send CHECK ((send = ANY (ARRAY['once'::text, 'changes'::text, 'all'::text])))
 );
 ALTER TABLE row_records ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
@@ -1825,6 +1980,18 @@ GRANT SELECT ON small_exports TO waybill_api, waybill_corrector, waybill_reader,
     waybill_worker;
 GRANT UPDATE (approved_by) ON small_exports TO waybill_api;
 GRANT UPDATE (version, size, skip, why, approved_by) ON small_exports TO waybill_worker;
+
+-- What the latest build of a destination noticed about its queries and their databases.
+CREATE TABLE source_notes (
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- The name of the doctor's check.
+    kind text NOT NULL,
+    -- What the build noticed, in sentences.
+    note text NOT NULL
+);
+ALTER TABLE source_notes ADD CONSTRAINT source_notes_pkey PRIMARY KEY (destination_id, kind);
+ALTER TABLE source_notes ADD CONSTRAINT source_notes_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
 
 -- Numbers of a period that are not given again, although no turn has them.
 CREATE TABLE spent_serials (
@@ -1991,13 +2158,15 @@ CREATE TABLE webhooks (
     tenant_id uuid,
     -- webhook, or notify for mail and chat. With a colon and the name, it is the channel of the outbox.
     kind text DEFAULT 'webhook'::text NOT NULL,
+    -- The recipients for whom the mail server refused the latest message, each with its reply.
+    refused_recipients jsonb DEFAULT '{}'::jsonb NOT NULL,
     CONSTRAINT ck_webhooks_kind CHECK ((kind = ANY (ARRAY['webhook'::text, 'notify'::text])))
 );
 ALTER TABLE webhooks ADD CONSTRAINT webhooks_pkey PRIMARY KEY (name);
 CREATE TRIGGER tell_open_incidents AFTER INSERT OR UPDATE ON webhooks FOR EACH ROW WHEN (((new.kind = 'notify'::text) AND (new.types <> '{}'::text[]))) EXECUTE FUNCTION tell_open_incidents();
 GRANT INSERT (name, types, tenant_id, kind) ON webhooks TO waybill_dispatcher;
 GRANT SELECT ON webhooks TO waybill_api, waybill_dispatcher, waybill_reader;
-GRANT UPDATE (types, tenant_id, kind) ON webhooks TO waybill_dispatcher;
+GRANT UPDATE (types, tenant_id, kind, refused_recipients) ON webhooks TO waybill_dispatcher;
 
 -- Requests to the API that need a bundle or a partner's secrets, on their way to a worker and back. A row is deleted
 -- when its answer is read.
@@ -2055,7 +2224,7 @@ UNION ALL
            FROM quotes
           WHERE ((quotes.destination_id = destinations.id) AND (quotes.kind = 'key'::text) AND ((quotes.authorized_at >= GREATEST((period.began - '7 days'::interval), folder.began_at)) AND (quotes.authorized_at <= period.began)) AND (NOT (EXISTS ( SELECT
                    FROM job_answers
-                  WHERE ((job_answers.job_id = quotes.job_id) AND (job_answers.result <> 'received'::text))))) AND (( SELECT export_jobs.status
+                  WHERE ((job_answers.job_id = quotes.job_id) AND (job_answers.result <> 'received'::text) AND ((job_answers.result = 'refused'::text) OR (job_answers.pending_rows = 0)))))) AND (( SELECT export_jobs.status
                    FROM export_jobs
                   WHERE (export_jobs.id = quotes.job_id)) = 'Completed'::text))
          OFFSET 0) sent
@@ -2094,7 +2263,9 @@ UNION ALL
            FROM row_records
           WHERE (row_records.retired_at IS NULL)) keyed,
     LATERAL why_rows_wait(keyed.destination_id) why(why)
-  WHERE (why.why IS NOT NULL);
+  WHERE ((why.why = ANY (ARRAY['restored'::text, 'earlier_files'::text])) AND ((why.why = 'restored'::text) OR ( SELECT destinations.enabled
+           FROM destinations
+          WHERE (destinations.id = keyed.destination_id))));
 GRANT SELECT ON awaited_statements TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -2175,7 +2346,11 @@ CREATE VIEW event_data AS
     event.tenant_id,
     event.type,
     event.recorded_at,
-    (event.detail || jsonb_build_object('tenant', event.tenant_id, 'destination', event.destination_id, 'job', event.job_id, 'destination_name', ( SELECT destinations.name
+    (
+        CASE
+            WHEN caller_is_0_3_0() THEN (regexp_replace(replace((event.detail)::text, '"state": "rows_owed"'::text, '"state": "failed"'::text), '"(state|outcome)": "rows_settled"'::text, '"\1": "dismissed"'::text, 'g'::text))::jsonb
+            ELSE event.detail
+        END || jsonb_build_object('tenant', event.tenant_id, 'destination', event.destination_id, 'job', event.job_id, 'destination_name', ( SELECT destinations.name
            FROM destinations
           WHERE (destinations.id = event.destination_id)), 'file', ( SELECT export_jobs.expected_file_name
            FROM export_jobs
@@ -2197,6 +2372,67 @@ CREATE VIEW long_name_waits AS
 GRANT SELECT ON long_name_waits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
+-- Everything that needs a person, apart from the problems of single files.
+CREATE VIEW open_concerns AS
+ SELECT concern.kind,
+    concern.destination_id,
+    concern.job_id,
+    concern.subject,
+    ( SELECT destinations.attention_why
+           FROM destinations
+          WHERE ((destinations.id = concern.destination_id) AND (concern.kind = 'needs_attention'::text))) AS why,
+    NULL::uuid AS answer_id
+   FROM ( SELECT concerns.kind,
+            concerns.destination_id,
+            concerns.job_id,
+            concerns.subject
+           FROM concerns
+        UNION ALL
+         SELECT awaited_statements.kind,
+            awaited_statements.destination_id,
+            awaited_statements.job_id,
+            awaited_statements.subject
+           FROM awaited_statements
+        UNION ALL
+         SELECT unclear_answers.kind,
+            unclear_answers.destination_id,
+            unclear_answers.job_id,
+            unclear_answers.subject
+           FROM unclear_answers) concern
+  WHERE ((concern.kind <> 'order_blocked'::text) OR (NOT (EXISTS ( SELECT
+           FROM export_jobs job,
+            LATERAL standing_order_outlook(job.*) outlook(standing_order, verdict)
+          WHERE ((job.id = concern.job_id) AND (outlook.verdict = 'due'::text))))))
+UNION ALL
+ SELECT long_name_waits.kind,
+    long_name_waits.destination_id,
+    long_name_waits.job_id,
+    long_name_waits.subject,
+    long_name_waits.why,
+    NULL::uuid AS answer_id
+   FROM long_name_waits
+UNION ALL
+ SELECT answer_troubles.kind,
+    answer_troubles.destination_id,
+    answer_troubles.job_id,
+    answer_troubles.subject,
+    ( SELECT answers.problem
+           FROM answers
+          WHERE (answers.id = answer_troubles.answer_id)) AS why,
+    answer_troubles.answer_id
+   FROM answer_troubles
+UNION ALL
+ SELECT row_findings.kind,
+    row_findings.destination AS destination_id,
+    NULL::uuid AS job_id,
+    row_findings.subject,
+    row_findings.why,
+    NULL::uuid AS answer_id
+   FROM row_findings() row_findings(kind, destination, subject, why, is_concern)
+  WHERE row_findings.is_concern;
+GRANT SELECT ON open_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
 -- The open problems, with the present state of each. One that does not need a person is about to be closed, or awaits a
 -- standing order.
 CREATE VIEW open_problems AS
@@ -2211,7 +2447,7 @@ CREATE VIEW open_problems AS
     problem.raised_at,
     COALESCE(now.state, 'missing'::text) AS state,
     COALESCE(now.is_late, false) AS is_late,
-    (COALESCE(now.state, 'missing'::text) = ANY (ARRAY['contradicted'::text, 'rows_refused'::text, 'unknown'::text, 'failed'::text, 'rejected'::text, 'replacing'::text, 'overdue'::text, 'missing'::text])) AS needs_person,
+    (COALESCE(now.state, 'missing'::text) = ANY (ARRAY['contradicted'::text, 'rows_refused'::text, 'rows_owed'::text, 'unknown'::text, 'failed'::text, 'rejected'::text, 'replacing'::text, 'overdue'::text, 'missing'::text])) AS needs_person,
     COALESCE(((problem.state = COALESCE(now.state, 'missing'::text)) AND (NOT (problem.job_id IS DISTINCT FROM job.id))), false) AS is_announced
    FROM ((problems problem
      CROSS JOIN LATERAL delivery_state(problem.tenant_id, problem.delivery_key) now(state, job, is_late))
@@ -2282,7 +2518,6 @@ UNION ALL
 GRANT SELECT ON waiting_for_people TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
--- Undoes a skip that has failed, without waiting until it expires.
 CREATE FUNCTION public.abandon_skip(named bigint) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
@@ -2292,8 +2527,27 @@ BEGIN
     UPDATE row_batches SET expires_at = '-infinity' WHERE id = named AND kind = 'skip' AND built_at IS NULL;
     PERFORM review_row_batch(named, true) WHERE FOUND;
 END $$;
+COMMENT ON FUNCTION abandon_skip(named bigint) IS 'Undoes a skip that has failed, without waiting until it expires.';
+
+
+SET default_tablespace = '';
+
+SET default_table_access_method = heap;
 REVOKE ALL ON FUNCTION abandon_skip(named bigint) FROM PUBLIC;
 GRANT ALL ON FUNCTION abandon_skip TO waybill_worker;
+
+-- Records that a batch has found these rows, unless they are owed already.
+CREATE FUNCTION public.add_debts(batch public.row_batches, keys uuid[], digests bigint[], reason text, surplus boolean DEFAULT false) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    span int8multirange := span_of(batch);
+BEGIN
+    INSERT INTO row_debts (key, batch_id, owed_by, digest, why, seen_by, is_surplus)
+    SELECT key, batch.id, span, digest, reason, batch.id, surplus FROM unnest(keys, digests) AS one (key, digest) ON CONFLICT DO NOTHING;
+    UPDATE row_batches SET has_debts = true WHERE id = batch.id AND NOT has_debts AND FOUND;
+END $$;
+REVOKE ALL ON FUNCTION add_debts(batch row_batches, keys uuid[], digests bigint[], reason text, surplus boolean) FROM PUBLIC;
 
 -- Writes the quotes of a destination's latest thousand jobs, whose answers may still come.
 CREATE FUNCTION public.add_earlier_quotes(destination uuid) RETURNS void
@@ -2306,6 +2560,7 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION add_earlier_quotes(destination uuid) FROM PUBLIC;
 
+-- Sorts findings with consecutive numbers into the parts of an answer. False if another reading has begun.
 CREATE FUNCTION public.add_findings(of_answer uuid, token uuid, findings jsonb) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
@@ -2340,29 +2595,29 @@ BEGIN
         SELECT one.*, split_part(part.key, ' ', 1)::bigint AS part_id
         FROM jsonb_each(parts) AS part, jsonb_array_elements_text(part.value) AS member
         CROSS JOIN LATERAL jsonb_to_record(findings -> (member::integer - (findings #>> '{0,number}')::integer))
-            AS one (number integer, subject text, digest uuid, words text[], result text, code text, reason text)),
+            AS one (number integer, subject text, digest uuid, words text[], result text, code text, reason text, counted bigint)),
     added AS (
         INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason)
-        SELECT part_id, number, subject = 'group', digest, result, code, words, reason FROM finding WHERE subject <> 'file'),
+        SELECT part_id, number, subject = 'group', digest, result, code, words, reason FROM finding WHERE subject IN ('row', 'group')),
     worst AS (
         SELECT DISTINCT ON (part_id) part_id, result, code, reason FROM finding WHERE subject = 'file' ORDER BY part_id, severity(result) DESC, number),
     summed AS (
-        SELECT part_id, count(*) FILTER (WHERE subject <> 'file') AS named_rows, count(*) FILTER (WHERE subject <> 'file' AND result = 'refused') AS refusals
+        SELECT part_id, count(*) FILTER (WHERE subject IN ('row', 'group')) AS named_rows,
+               count(*) FILTER (WHERE subject IN ('row', 'group') AND result = 'refused') AS refusals,
+               max(counted) FILTER (WHERE subject = 'total') AS total, sum(counted) FILTER (WHERE result = 'accepted') AS accepted,
+               sum(counted) FILTER (WHERE subject = 'count' AND result = 'received') AS pending, sum(counted) FILTER (WHERE result = 'refused') AS refused
         FROM finding GROUP BY part_id)
     UPDATE answer_parts AS part
     SET named_rows = part.named_rows + summed.named_rows, refusals = part.refusals + summed.refusals,
+        counted_rows = greatest(counted_rows, total), counted_accepted = coalesce(counted_accepted + accepted, counted_accepted, accepted),
+        counted_pending = coalesce(counted_pending + pending, counted_pending, pending),
+        counted_refused = coalesce(counted_refused + refused, counted_refused, refused),
         file_result = CASE WHEN severity(worst.result) > severity(file_result) THEN worst.result ELSE file_result END,
         file_code = CASE WHEN severity(worst.result) > severity(file_result) THEN worst.code ELSE file_code END,
         file_reason = CASE WHEN severity(worst.result) > severity(file_result) THEN worst.reason ELSE file_reason END
     FROM summed LEFT JOIN worst USING (part_id) WHERE part.id = summed.part_id;
     RETURN true;
 END $$;
-COMMENT ON FUNCTION add_findings(of_answer uuid, token uuid, findings jsonb) IS 'Sorts findings with consecutive numbers into the parts of an answer. False if another reading has begun.';
-
-
-SET default_tablespace = '';
-
-SET default_table_access_method = heap;
 REVOKE ALL ON FUNCTION add_findings(of_answer uuid, token uuid, findings jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION add_findings TO waybill_worker;
 
@@ -2439,7 +2694,9 @@ CREATE FUNCTION public.add_version(version jsonb) RETURNS public.destination_ver
              jsonb_populate_record.description,
              jsonb_populate_record.required_parameters,
              jsonb_populate_record.typed_parameters
-            FROM jsonb_populate_record(NULL::public.destination_versions, add_version.version) jsonb_populate_record(destination_id, digest, revision, query_digest, parameters, description, chosen_at, was_edited, in_force_since, required_parameters, typed_parameters) ON CONFLICT DO NOTHING;
+            FROM jsonb_populate_record(NULL::public.destination_versions, add_version.version) jsonb_populate_record(destination_id, digest, revision, query_digest, parameters, description, chosen_at, was_edited, in_force_since, required_parameters, typed_parameters, receiver) ON CONFLICT DO NOTHING;
+ UPDATE public.destination_versions SET receiver = (add_version.version ->> 'receiver'::text)
+   WHERE ((destination_versions.destination_id = ((add_version.version ->> 'destination_id'::text))::uuid) AND (destination_versions.digest = (add_version.version ->> 'digest'::text)) AND (destination_versions.receiver IS NULL));
  SELECT destination_versions.destination_id,
      destination_versions.digest,
      destination_versions.revision,
@@ -2450,11 +2707,23 @@ CREATE FUNCTION public.add_version(version jsonb) RETURNS public.destination_ver
      destination_versions.was_edited,
      destination_versions.in_force_since,
      destination_versions.required_parameters,
-     destination_versions.typed_parameters
+     destination_versions.typed_parameters,
+     destination_versions.receiver
     FROM public.destination_versions
    WHERE ((destination_versions.destination_id = ((add_version.version ->> 'destination_id'::text))::uuid) AND (destination_versions.digest = (add_version.version ->> 'digest'::text)));
 END;
 REVOKE ALL ON FUNCTION add_version(version jsonb) FROM PUBLIC;
+
+-- Adds a wake-up for a job to the outbox, with the rights of its caller. Nothing else writes one.
+CREATE FUNCTION public.add_wakeup(job uuid, of_priority integer, ready timestamp with time zone) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    message uuid := gen_random_uuid();
+BEGIN
+    INSERT INTO public.outbox (message_id, kind, job_id, created_at) VALUES (message, 'ExportReady', job, clock_timestamp());
+    INSERT INTO public.outbox_claims (message_id, priority, ready_at) VALUES (message, of_priority, ready);
+END $$;
 
 -- True if rates and sessions leave room for a claim. Claims at a limited endpoint take turns until they commit.
 CREATE FUNCTION public.admit_claim(destination uuid, attempt uuid, seconds double precision) RETURNS boolean
@@ -2465,14 +2734,7 @@ BEGIN
         RETURN true;
     END IF;
     PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 1)) FROM public.destinations WHERE id = destination;
-    IF EXISTS (
-        SELECT FROM public.destination_limits AS bound
-        WHERE bound.destination_id = destination
-          AND (bound.rate ->> 'jobs')::bigint <= (
-              SELECT count(*) FROM public.export_attempt_events AS claimed
-              WHERE claimed.kind = 'Claimed'
-                AND claimed.detail ->> 'destination_id' = ANY (bound.members::text[])
-                AND claimed.recorded_at > (SELECT clock_timestamp()) - make_interval(secs => (bound.rate ->> 'seconds')::float8))) THEN
+    IF EXISTS (SELECT FROM public.exhausted_rates(destination)) THEN
         RETURN false;
     END IF;
     RETURN coalesce(public.take_session_slot(destination, attempt, seconds, false), true);
@@ -2601,6 +2863,27 @@ END $$;
 REVOKE ALL ON FUNCTION announce_contradiction(job uuid, why text) FROM PUBLIC;
 GRANT ALL ON FUNCTION announce_contradiction TO waybill_reconciler;
 
+-- Writes the event of an incident. Mail and chat get a joint incident in place of its parts, and webhooks get only the
+-- parts.
+CREATE FUNCTION public.announce_incident(what text, incident public.incidents, told jsonb) RETURNS bigint
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    nobody constant uuid := '00000000-0000-0000-0000-000000000000';
+    tenant uuid := coalesce(incident.tenant_id, nobody);
+    event bigint;
+BEGIN
+    INSERT INTO events (type, tenant_id, destination_id, job_id, detail)
+    VALUES (what, tenant, coalesce((told #>> '{files,0,destination}')::uuid, nobody), (told #>> '{files,0,job}')::uuid,
+            jsonb_build_object('why', incident.why, 'incident', told - 'subjects'))
+    RETURNING id INTO event;
+    PERFORM add_to_channel(event, kind || ':' || name) FROM webhooks
+    WHERE what = ANY (types) AND coalesce(tenant_id, tenant) = tenant
+      AND CASE kind WHEN 'notify' THEN incident.joint_id IS NULL ELSE incident.tenant_id IS DISTINCT FROM nobody END;
+    RETURN event;
+END $$;
+REVOKE ALL ON FUNCTION announce_incident(what text, incident incidents, told jsonb) FROM PUBLIC;
+
 -- Announces the incidents that have ended, those whose problems have not grown for the quiet time, and all that are
 -- older than the longest time. An event about the installation has the nil id as its tenant and destination.
 CREATE FUNCTION public.announce_incidents(quiet interval, longest interval) RETURNS void
@@ -2611,6 +2894,7 @@ DECLARE
     nobody constant uuid := '00000000-0000-0000-0000-000000000000';
     incident incidents;
     told jsonb;
+    due text[];
 BEGIN
     IF NOT EXISTS (SELECT FROM incidents) THEN
         RETURN;
@@ -2619,7 +2903,7 @@ BEGIN
     FOR incident IN
         DELETE FROM incidents AS ended
         WHERE NOT EXISTS (SELECT FROM problems WHERE incidents @> ARRAY[ended.id] AND closed_at IS NULL)
-          AND NOT EXISTS (SELECT FROM findings WHERE incident_id = ended.id)
+          AND NOT EXISTS (SELECT FROM findings WHERE incident_id IN (ended.id, ended.successor_id))
         RETURNING *
     LOOP
         CONTINUE WHEN incident.announced IS NULL;
@@ -2627,21 +2911,34 @@ BEGIN
             (SELECT jsonb_object_agg(closed_as, count)
              FROM (SELECT closed_as, count(*) FROM problems WHERE incidents @> ARRAY[incident.id] GROUP BY closed_as) AS counted),
             (SELECT jsonb_build_object('acknowledged', count(*)) FROM acknowledged_findings
-             WHERE check_name = incident.cause AND until > clock_timestamp() AND incident.announced -> 'subjects' ? subject
+             WHERE check_name = incident.cause AND until > clock_timestamp()
+               AND subject IN (SELECT jsonb_array_elements_text(incident.announced -> 'subjects'))
              HAVING count(*) > 0),
             '{}'));
         IF incident.tenant_id IS NOT NULL THEN
             told := told || incident_files(incident.id, true);
         END IF;
-        PERFORM announce('incident.closed', coalesce(incident.tenant_id, nobody), coalesce((told #>> '{files,0,destination}')::uuid, nobody),
-                         (told #>> '{files,0,job}')::uuid, jsonb_build_object('why', incident.why, 'incident', told));
+        PERFORM announce_incident('incident.closed', incident, told);
     END LOOP;
+    due := ARRAY(
+        SELECT cause FROM incidents
+        -- After a restore, a file that is recorded as failed may have been delivered since.
+        WHERE announced IS NULL AND tenant_id IS NOT NULL AND NOT installation_is_held()
+        GROUP BY cause HAVING min(opened_at) <= clock_timestamp() - longest OR max(grown_at) <= clock_timestamp() - quiet);
+    WITH joint AS (
+        INSERT INTO incidents (tenant_id, cause, state, why)
+        SELECT nobody, cause, min(state), min(why) FROM incidents
+        WHERE announced IS NULL AND tenant_id <> nobody AND cause = ANY (due) GROUP BY cause HAVING count(*) > 1
+        RETURNING id, cause),
+    part AS (
+        UPDATE incidents SET joint_id = joint.id FROM joint
+        WHERE announced IS NULL AND tenant_id <> nobody AND incidents.cause = joint.cause
+        RETURNING incidents.id, joint_id)
+    UPDATE problems SET incidents = ARRAY(SELECT joint_id FROM part WHERE part.id = ANY (incidents)) || incidents
+    WHERE incidents && ARRAY(SELECT id FROM part) AND EXISTS (SELECT FROM part);
     FOR incident IN
         SELECT * FROM incidents
-        WHERE announced IS NULL
-          AND (opened_at <= clock_timestamp() - longest OR (tenant_id IS NOT NULL AND grown_at <= clock_timestamp() - quiet))
-          -- After a restore, a file that is recorded as failed may have been delivered since.
-          AND (tenant_id IS NULL OR NOT installation_is_held())
+        WHERE announced IS NULL AND CASE WHEN tenant_id IS NULL THEN opened_at <= clock_timestamp() - longest ELSE cause = ANY (due) END
         ORDER BY id
     LOOP
         IF incident.tenant_id IS NULL THEN
@@ -2654,9 +2951,7 @@ BEGIN
         -- Its last problem was dismissed just now.
         CONTINUE WHEN told ->> 'count' = '0';
         told := told || jsonb_build_object('id', incident.id);
-        PERFORM announce('incident.opened', coalesce(incident.tenant_id, nobody), coalesce((told #>> '{files,0,destination}')::uuid, nobody),
-                         (told #>> '{files,0,job}')::uuid, jsonb_build_object('why', incident.why, 'incident', told));
-        UPDATE incidents SET announced = told, event_id = currval(pg_get_serial_sequence('events', 'id')) WHERE id = incident.id;
+        UPDATE incidents SET announced = told, event_id = announce_incident('incident.opened', incident, told) WHERE id = incident.id;
     END LOOP;
 END $$;
 REVOKE ALL ON FUNCTION announce_incidents(quiet interval, longest interval) FROM PUBLIC;
@@ -2688,6 +2983,7 @@ CREATE FUNCTION public.announce_problem(problem uuid, seen_state text, seen_job 
 DECLARE
     own open_problems;
     joined bigint;
+    joint bigint;
 BEGIN
     PERFORM lock_incidents();
     PERFORM FROM problems WHERE id = problem FOR UPDATE;
@@ -2696,7 +2992,7 @@ BEGIN
     IF NOT FOUND THEN
         RETURN false;
     END IF;
-    SELECT id INTO joined FROM incidents AS incident
+    SELECT id, joint_id INTO joined, joint FROM incidents AS incident
     WHERE tenant_id = own.tenant_id AND cause = of_cause
       AND (announced IS NULL
            -- What was announced covers only the destinations that it had, and not a cause that returns after files got through.
@@ -2712,7 +3008,7 @@ BEGIN
         INSERT INTO incidents (tenant_id, cause, state, why) VALUES (own.tenant_id, of_cause, seen_state, reason) RETURNING id INTO joined;
     END IF;
     UPDATE problems SET state = seen_state, job_id = seen_job, why = reason, destination_id = own.destination_id,
-                        incidents = array_remove(incidents, joined) || joined
+                        incidents = array_remove(array_remove(incidents, joined), joint) || array_remove(ARRAY[joint, joined], NULL)
     WHERE id = problem;
     PERFORM announce('problem.opened', own.tenant_id, own.destination_id, seen_job,
                      jsonb_build_object('delivery_key', own.delivery_key, 'problem', problem, 'state', seen_state, 'why', reason));
@@ -2757,6 +3053,45 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION answer_is_needed(upload uuid) FROM PUBLIC;
 
+-- Records a person's answer. Yes always means that what has left before still counts. False if that question is not the
+-- open one.
+CREATE FUNCTION public.answer_question(destination uuid, asked text, is_yes boolean, person text, why text) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    known row_records;
+BEGIN
+    PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
+    IF installation_is_held() OR why_rows_wait(destination) IS DISTINCT FROM asked THEN
+        RETURN false;
+    END IF;
+    FOR known IN SELECT * FROM row_records AS one WHERE destination_id = destination AND retired_at IS NULL AND wait_of_record(one) = asked LOOP
+        UPDATE row_records SET question = NULL WHERE id = known.id AND question = asked;
+        IF asked = 'takeover' THEN
+            PERFORM take_over_record(known) WHERE is_yes;
+        ELSIF asked = 'purged' AND is_yes THEN
+            INSERT INTO row_batches (record_id, kind, decided_by, reason, send, built_at, is_open, scope_digest, covers_until)
+            SELECT known.id, 'skip', person, why, known.send, clock_timestamp(), false, decode(known.question_about, 'hex'),
+                   greatest(max(delivered_until(known.id, scope_digest)), known.purged_until)
+            FROM (SELECT DISTINCT scope_digest FROM row_batches WHERE record_id = known.id AND covers_until IS NOT NULL) AS earlier;
+        ELSIF asked = 'purged' THEN
+            UPDATE row_records SET scopes_past_purge = scopes_past_purge || decode(question_about, 'hex') WHERE id = known.id;
+        ELSIF is_yes AND record_returned_to(known) IS NULL THEN
+            UPDATE row_records SET receiver = receiver_in_force(destination),
+                                   sources = CASE asked WHEN 'other_source' THEN sources || question_about ELSE sources END,
+                                   key_type = CASE asked WHEN 'other_key_type' THEN question_about ELSE key_type END
+            WHERE id = known.id;
+        ELSE
+            PERFORM begin_record_anew(known, asked);
+        END IF;
+    END LOOP;
+    PERFORM wake_job(id) FROM (SELECT id FROM export_jobs WHERE destination_id = destination AND status = 'Queued' ORDER BY created_at LIMIT 1000) AS waiting;
+    RETURN true;
+END $$;
+REVOKE ALL ON FUNCTION answer_question(destination uuid, asked text, is_yes boolean, person text, why text) FROM PUBLIC;
+GRANT ALL ON FUNCTION answer_question TO waybill_api;
+
 -- Brings is_current in line with held, for at most 16,384 rows of a batch.
 CREATE FUNCTION public.apply_row_batch(batch public.row_batches) RETURNS void
     LANGUAGE plpgsql
@@ -2766,60 +3101,32 @@ DECLARE
     chunk integer := lower(stale) >> 14;
     part int4multirange := stale * int4multirange(int4range(chunk << 14, (chunk + 1) << 14));
     keys uuid[];
-    latest bigint[];
 BEGIN
     IF isempty(stale) OR batch.rows_taken = 0 THEN
         UPDATE row_batches SET applied = held WHERE id = batch.id;
         RETURN;
     END IF;
     keys := ARRAY(SELECT key FROM row_entries WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ part);
+    PERFORM owe_again(batch, array_agg(key), array_agg(digest)) FROM row_entries
+    WHERE batch.counts_debts AND batch_id = batch.id AND position >> 14 = chunk AND position <@ (part - batch.held) AND released_by IS NULL;
     -- Only a file that has passed cutoff 2 can turn out to have arrived.
     IF NOT EXISTS (SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at IS NOT NULL) THEN
         DELETE FROM row_entries WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ (part - batch.held);
+        DELETE FROM row_amounts WHERE batch_id = batch.id AND position >= lower(part) AND position < upper(part) AND position <@ (part - batch.held);
     END IF;
-    latest := ARRAY(SELECT (SELECT max(batch_id) FROM holders_of_row(one)) FROM unnest(keys) AS one);
-    UPDATE row_entries AS entry SET is_current = false FROM unnest(keys, latest) AS one (key, batch_id)
-    WHERE entry.key = one.key AND entry.is_current AND entry.batch_id IS DISTINCT FROM one.batch_id;
-    UPDATE row_entries AS entry SET is_current = true FROM unnest(keys, latest) AS one (key, batch_id)
-    WHERE entry.key = one.key AND NOT entry.is_current AND entry.batch_id + 0 = one.batch_id;
+    PERFORM choose_current(keys);
+    PERFORM follow_debts(batch.record_id, keys);
     UPDATE row_batches SET applied = (applied - part) + (held * part) WHERE id = batch.id;
 END $$;
 REVOKE ALL ON FUNCTION apply_row_batch(batch row_batches) FROM PUBLIC;
 
--- Lets a kept file leave, or all files of a set. Any other result than Approved has changed nothing.
+-- The approval as hosts of 0.3.0 ask for it, which name no token.
 CREATE FUNCTION public.approve_kept_file(named uuid, person text, is_identified boolean, checksum bytea) RETURNS text
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
-DECLARE
-    own export_jobs;
-    kept kept_files;
-    is_second boolean;
 BEGIN
-    -- An edit, which discards the file, takes this lock too.
-    SELECT * INTO own FROM export_jobs WHERE id = named FOR NO KEY UPDATE;
-    SELECT * INTO kept FROM kept_files WHERE job_id = named;
-    IF NOT FOUND OR own.status NOT IN ('Queued', 'Running') OR NOT awaits_approval(kept) OR job_is_held(own)
-       OR (own.member_of IS NOT NULL AND own.replaces_job_id IS NULL) THEN
-        RETURN 'NotWaiting';
-    END IF;
-    is_second := needs_second_person(kept);
-    IF is_second AND NOT is_identified THEN
-        RETURN 'NotIdentified';
-    ELSIF is_second AND EXISTS (SELECT FROM unnest(authors_of(own)) AS author WHERE is_same_person(person, author)) THEN
-        RETURN 'SamePerson';
-    ELSIF is_second AND checksum IS NULL THEN
-        RETURN 'ChecksumMissing';
-    ELSIF checksum <> checksum_to_approve(own) THEN
-        RETURN 'OtherChecksum';
-    END IF;
-    UPDATE kept_files SET approved_by = person, approved_at = clock_timestamp(), approved_by_second_person = is_second
-    WHERE job_id = ANY (own.id || ARRAY(SELECT id FROM export_jobs WHERE member_of = coalesce(own.replaces_job_id, own.id)
-                                                                     AND replaces_job_id IS NULL AND status IN ('Queued', 'Running')));
-    PERFORM wake_set(coalesce(set_of(own), own.replaces_job_id, own.id));
-    -- Beside an unknown outcome, a replacement is not the job that says how its delivery stands.
-    PERFORM wake_job(own.id) WHERE own.replaces_job_id IS NOT NULL;
-    RETURN 'Approved';
+    RETURN replace(approve_with_token(named, person, is_identified, checksum, NULL), 'TokenFromAuthor', 'SamePerson');
 END $$;
 REVOKE ALL ON FUNCTION approve_kept_file(named uuid, person text, is_identified boolean, checksum bytea) FROM PUBLIC;
 GRANT ALL ON FUNCTION approve_kept_file TO waybill_api;
@@ -2845,6 +3152,94 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION approve_queries(jobs uuid[]) FROM PUBLIC;
 GRANT ALL ON FUNCTION approve_queries TO waybill_api;
+
+-- Lets a kept file leave, or all files of a set. Any other result than Approved has changed nothing.
+CREATE FUNCTION public.approve_with_token(named uuid, person text, is_identified boolean, checksum bytea, token uuid) RETURNS text
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    own export_jobs;
+    kept kept_files;
+    is_second boolean;
+    issuing_author text;
+BEGIN
+    -- An edit, which discards the file, takes this lock too.
+    SELECT * INTO own FROM export_jobs WHERE id = named FOR NO KEY UPDATE;
+    SELECT * INTO kept FROM kept_files WHERE job_id = named;
+    IF NOT FOUND OR own.status NOT IN ('Queued', 'Running') OR NOT awaits_approval(kept) OR job_is_held(own)
+       OR (own.member_of IS NOT NULL AND own.replaces_job_id IS NULL) THEN
+        RETURN 'NotWaiting';
+    END IF;
+    is_second := needs_second_person(kept);
+    -- Where the token is not known, every token with that name counts.
+    SELECT author INTO issuing_author FROM api_tokens AS used, unnest(issuers_of(used)) AS issuer, unnest(authors_of(own)) AS author
+    WHERE is_second AND coalesce(used.id = token, used.name = person) AND is_same_person(issuer, author) LIMIT 1;
+    IF is_second AND NOT is_identified THEN
+        RETURN 'NotIdentified';
+    ELSIF is_second AND EXISTS (SELECT FROM unnest(authors_of(own)) AS author WHERE is_same_person(person, author)) THEN
+        RETURN 'SamePerson';
+    ELSIF issuing_author IS NOT NULL AND keeping_rules_of(own) @> '{"independent_approver": true}' THEN
+        RETURN 'TokenFromAuthor';
+    ELSIF is_second AND checksum IS NULL THEN
+        RETURN 'ChecksumMissing';
+    ELSIF checksum <> checksum_to_approve(own) THEN
+        RETURN 'OtherChecksum';
+    END IF;
+    UPDATE kept_files SET approved_by = person, approved_at = clock_timestamp(), approved_by_second_person = is_second, token_issued_by = issuing_author
+    WHERE job_id = ANY (own.id || ARRAY(SELECT id FROM export_jobs WHERE member_of = coalesce(own.replaces_job_id, own.id)
+                                                                     AND replaces_job_id IS NULL AND status IN ('Queued', 'Running')));
+    PERFORM wake_set(coalesce(set_of(own), own.replaces_job_id, own.id));
+    -- Beside an unknown outcome, a replacement is not the job that says how its delivery stands.
+    PERFORM wake_job(own.id) WHERE own.replaces_job_id IS NOT NULL;
+    RETURN 'Approved';
+END $$;
+REVOKE ALL ON FUNCTION approve_with_token(named uuid, person text, is_identified boolean, checksum bytea, token uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION approve_with_token TO waybill_api;
+
+-- Whether a job shows that its delivery has never, possibly or certainly arrived, and the first reason for that.
+CREATE FUNCTION public.arrival_of(job public.export_jobs, OUT arrival text, OUT reason text) RETURNS record
+    LANGUAGE plpgsql STABLE
+    AS $_$
+BEGIN
+    reason := CASE WHEN job.publish_intended_at IS NOT NULL THEN 'fence'
+                   -- Without its events, nothing shows that a job's file did not arrive.
+                   WHEN job.purged_at IS NOT NULL THEN 'purged' END;
+    IF reason IS NULL THEN
+        reason := CASE
+            WHEN EXISTS (SELECT FROM public.export_attempt_events AS event
+                         WHERE event.job_id = job.id AND event.attempt_id = job.attempt_id
+                           AND (event.detail @> '{"conclusion": "temporary_taken"}'
+                                OR event.detail @> '{"proof": {"code": "temporary_taken"}}')) THEN 'temporary_taken'
+            WHEN NOT public.history_is_known(job.id, job.known_system, job.known_timeline, true) THEN 'history_lost'
+            WHEN job.status = 'Completed' THEN 'stated'
+            WHEN job.status IN ('Delivering', 'OutcomeUnknown') THEN 'unsettled'
+            WHEN job.failure_reason = 'OriginalDelivered' THEN 'found'
+            WHEN EXISTS (SELECT FROM public.export_attempt_events WHERE job_id = job.id AND detail @? '$.acknowledgments[*].says') THEN 'answered' END;
+    END IF;
+    arrival := CASE WHEN job.status = 'Completed' THEN 'certainly' WHEN reason IS NOT NULL THEN 'possibly' ELSE 'never' END;
+END $_$;
+
+-- The strongest answer of arrival_of among the jobs of a delivery key.
+CREATE FUNCTION public.arrival_of_delivery(tenant uuid, key text) RETURNS text
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN (SELECT CASE WHEN bool_or(arrival = 'certainly') THEN 'certainly' WHEN bool_or(arrival = 'possibly') THEN 'possibly' ELSE 'never' END
+            FROM public.export_jobs AS job, public.arrival_of(job) WHERE job.tenant_id = tenant AND job.delivery_key = key);
+END $$;
+
+-- The positions of a batch that have arrived, or that a person has written off.
+CREATE FUNCTION public.arrived_rows(batch public.row_batches) RETURNS int4multirange
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    IF batch.kind = 'skip' THEN
+        RETURN CASE WHEN batch.built_at IS NULL THEN '{}' ELSE batch.held END;
+    END IF;
+    RETURN (SELECT coalesce(range_agg(positions), '{}') FROM carriers_of(batch) WHERE fate_of_rows(job) = 'arrived');
+END $$;
+REVOKE ALL ON FUNCTION arrived_rows(batch row_batches) FROM PUBLIC;
 
 -- Writes an entry of the audit about a change in a host's partners directory.
 CREATE FUNCTION public.audit_version(own_host text, destination uuid, what text, reason text) RETURNS void
@@ -2898,6 +3293,97 @@ BEGIN
     RETURN (SELECT standing_order FROM public.standing_order_outlook(job) WHERE verdict IN ('due', 'held', 'waits_for_newer'));
 END $$;
 
+-- Counts rows by how they stand, and records those as owed that no file has. is_ordinary says that the next run would
+-- return them.
+CREATE FUNCTION public.balance_rows(named bigint, is_ordinary boolean, keys uuid[], digests bigint[], amounts numeric[], currencies text[], OUT tallies jsonb, OUT found_places integer[]) RETURNS record
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    SET work_mem TO '32MB'
+    AS $$
+DECLARE
+    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    reason text := CASE WHEN is_ordinary THEN 'due'
+                        WHEN own.horizon < (SELECT checked_since FROM row_records WHERE id = own.record_id) THEN 'unsure' ELSE 'late' END;
+    owed uuid[];
+    versions bigint[];
+BEGIN
+    WITH judged AS MATERIALIZED (
+        SELECT place, standing, digest <> digests[place] AS differs,
+               -- A file that was built since the balance began may have a newer version than the balance sees.
+               standing IS NULL OR coalesce(own.send = 'changes' AND digest <> digests[place] AND built_at < own.began_at, false) AS is_new
+        FROM standing_of_rows(keys))
+    SELECT ARRAY(SELECT place FROM judged WHERE is_new), (
+        SELECT jsonb_agg(tally) FROM (
+            SELECT standing, currency, count(*) AS rows, sum(amount)::text AS sum, count(*) FILTER (WHERE differs AND own.send = 'once') AS with_other_values
+            FROM (SELECT array_agg(CASE WHEN is_new THEN 'owed' ELSE standing END) AS standings, array_agg(differs) AS differences
+                  FROM (SELECT * FROM judged ORDER BY place) AS sorted) AS listed,
+                 unnest(standings, differences, amounts, currencies) AS one (standing, differs, amount, currency)
+            GROUP BY standing, currency) AS tally)
+    INTO found_places, tallies;
+    IF found_places = '{}' THEN
+        RETURN;
+    END IF;
+    -- Builds wait only for this part.
+    PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
+    SELECT array_agg(keys[place]), array_agg(digests[place]) INTO owed, versions FROM unnest(found_places) AS place;
+    UPDATE row_debts SET seen_by = named, is_missing = false, why = CASE WHEN why <> 'due' THEN why WHEN is_ordinary THEN 'due' ELSE 'late' END
+    WHERE key = ANY (owed) AND (why IN ('late', 'unsure') OR (why = 'due' AND is_missing));
+    PERFORM add_debts(own, owed, versions, reason);
+    PERFORM follow_debts(own.record_id, owed);
+END $$;
+REVOKE ALL ON FUNCTION balance_rows(named bigint, is_ordinary boolean, keys uuid[], digests bigint[], amounts numeric[], currencies text[], OUT tallies jsonb, OUT found_places integer[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION balance_rows TO waybill_worker;
+
+-- True of a batch that was delivered or skipped, or that had nothing to send.
+CREATE FUNCTION public.batch_has_arrived(batch public.row_batches) RETURNS boolean
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    RETURN batch.built_at IS NOT NULL AND (
+        batch.kind = 'skip'
+        OR EXISTS (SELECT FROM carriers_of(batch) WHERE fate_of_rows(job) = 'arrived') AND NOT (standing_of_batch(batch)).is_open
+        OR batch.rows_taken = 0 AND EXISTS (SELECT FROM export_jobs WHERE id = batch.job_id AND rejection ->> 'code' = 'nothing_to_send'));
+END $$;
+REVOKE ALL ON FUNCTION batch_has_arrived(batch row_batches) FROM PUBLIC;
+GRANT ALL ON FUNCTION batch_has_arrived TO waybill_worker;
+
+-- The batches of all attempts and jobs of a delivery key, under once or changes.
+CREATE FUNCTION public.batches_of_delivery(tenant uuid, key text) RETURNS SETOF public.row_batches
+    LANGUAGE plpgsql STABLE ROWS 2
+    AS $$
+BEGIN
+    RETURN QUERY SELECT batch.* FROM export_jobs AS job, LATERAL (SELECT * FROM row_batches WHERE job_id = job.id OFFSET 0) AS batch
+                 WHERE job.tenant_id = tenant AND job.delivery_key = key AND batch.send <> 'all';
+END $$;
+REVOKE ALL ON FUNCTION batches_of_delivery(tenant uuid, key text) FROM PUBLIC;
+
+-- Begins the balance of one query with one scope. Null while the record waits for a person.
+CREATE FUNCTION public.begin_balance(of_record integer, asked jsonb, reach interval) RETURNS jsonb
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    known row_records;
+    own row_batches;
+    scope bytea;
+BEGIN
+    SELECT * INTO known FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
+    scope := sha256(known.secret || convert_to(asked ->> 'scope', 'UTF8'));
+    IF installation_is_held() OR why_rows_wait(known.destination_id) IS NOT NULL
+       OR ((asked -> 'covers')::boolean AND reaches_behind_purge(known, scope)) THEN
+        RETURN NULL;
+    END IF;
+    INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon)
+    SELECT of_record, 'balance', known.send, false, scope, (asked ->> 'period_end')::timestamptz, next,
+           least(next, greatest(clock_timestamp() - reach, clear_of_purge(known)))
+    FROM delivered_until(of_record, scope) AS next RETURNING * INTO own;
+    RETURN jsonb_build_object('batch', own.id, 'delivered_until', own.since, 'horizon', own.horizon,
+                              'stops_at_purge', coalesce(clear_of_purge(known) > clock_timestamp() - reach, false));
+END $$;
+REVOKE ALL ON FUNCTION begin_balance(of_record integer, asked jsonb, reach interval) FROM PUBLIC;
+GRANT ALL ON FUNCTION begin_balance TO waybill_worker;
+
 -- Begins to read an answer, and ends any other reading of it. What has been read to its end is never read again.
 CREATE FUNCTION public.begin_reading(of_answer uuid, token uuid, with_rules jsonb) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER
@@ -2914,6 +3400,27 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION begin_reading(of_answer uuid, token uuid, with_rules jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION begin_reading TO waybill_worker;
+
+-- Sets a record aside because it is about another receiver, other rows or other keys. Its rows can still be found.
+CREATE FUNCTION public.begin_record_anew(known public.row_records, why text) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    former integer := record_returned_to(known);
+    -- The same answer may have been given, and rows sent after it, in the time that a restore has lost.
+    may_have_sent boolean := known.restored_after IS NOT NULL
+        AND NOT EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND id > known.restored_after AND is_whole);
+BEGIN
+    UPDATE row_records SET retired_at = clock_timestamp(), former_query = query, query = format('%s (former record %s)', query, id), question = NULL
+    WHERE id = known.id;
+    UPDATE row_records SET retired_at = NULL, query = former_query, former_query = NULL, send = known.send WHERE id = former;
+    INSERT INTO row_records (destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline, receiver, sources)
+    SELECT known.destination_id, known.query, known.row_key, known.send,
+           why = 'other_key_type' OR may_have_sent, known.known_system, known.known_timeline, receiver_in_force(known.destination_id),
+           CASE why WHEN 'other_source' THEN ARRAY[known.question_about] ELSE '{}' END
+    WHERE NOT FOUND;
+END $$;
+REVOKE ALL ON FUNCTION begin_record_anew(known row_records, why text) FROM PUBLIC;
 
 -- Takes back the rows that did not arrive, and begins a batch for each query in asked: for an attempt, or for a
 -- person's skip. After Again, the caller repeats the call.
@@ -2944,26 +3451,36 @@ BEGIN
     END IF;
     FOR known IN SELECT * FROM row_records WHERE destination_id = destination AND retired_at IS NULL AND asked ? query ORDER BY id LOOP
         PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = known.id AND is_open;
-        FOR batch IN SELECT * FROM row_batches WHERE record_id = known.id AND held <> applied LOOP
-            PERFORM apply_row_batch(batch);
+        IF settle_record(known.id) THEN
             RETURN '"Again"';
-        END LOOP;
+        END IF;
+        scope := sha256(known.secret || convert_to(asked #>> ARRAY[known.query, 'scope'], 'UTF8'));
+        IF named IS NOT NULL AND (asked #> ARRAY[known.query, 'covers'])::boolean AND asked #>> ARRAY[known.query, 'since'] IS NULL
+           AND reaches_behind_purge(known, scope) THEN
+            UPDATE row_records SET question = 'purged', question_about = encode(scope, 'hex') WHERE id = known.id;
+            RETURN '"Waits"';
+        END IF;
+        UPDATE row_batches SET rows_seen = 0 WHERE record_id = known.id AND is_open AND rows_seen > 0 AND named IS NOT NULL;
     END LOOP;
     FOR known IN SELECT * FROM row_records WHERE destination_id = destination AND retired_at IS NULL AND asked ? query ORDER BY id LOOP
         earlier := ARRAY(SELECT one FROM export_jobs AS job JOIN row_batches AS one ON one.job_id = job.id
                          WHERE job.tenant_id = own.tenant_id AND job.delivery_key = own.delivery_key AND known.send <> 'all'
                            AND one.record_id = known.id AND NOT isempty(one.held));
         scope := sha256(known.secret || convert_to(asked #>> ARRAY[known.query, 'scope'], 'UTF8'));
-        INSERT INTO row_batches (record_id, kind, job_id, attempt_id, decided_by, reason, send, repeats, expires_at, scope_digest, since, covers_until)
+        INSERT INTO row_batches (record_id, kind, job_id, attempt_id, decided_by, reason, send, repeats, expires_at, scope_digest, since, covers_until,
+                                 counts_debts, period_end, max_rows)
         SELECT known.id, CASE WHEN named IS NULL THEN 'skip' ELSE 'file' END, named, attempt, person, why, known.send,
                array_agg(one.id), clock_timestamp() + within, scope,
-               least(min(one.since), delivered_until(known.id, scope)),
+               least(min(one.since), delivered_until(known.id, scope), (asked #>> ARRAY[known.query, 'since'])::timestamptz),
                CASE WHEN count(*) = 0 AND (asked #> ARRAY[known.query, 'covers'])::boolean
-                    THEN least(clock_timestamp(), (asked #>> ARRAY[known.query, 'period_end'])::timestamptz) END
+                    THEN least(clock_timestamp(), (asked #>> ARRAY[known.query, 'period_end'])::timestamptz) END,
+               named IS NOT NULL AND known.send <> 'all', (asked #>> ARRAY[known.query, 'period_end'])::timestamptz,
+               CASE WHEN count(*) = 0 AND named IS NOT NULL THEN (own_rules #>> ARRAY[known.query, 'max_rows'])::integer END
         FROM unnest(earlier) AS one
         RETURNING * INTO batch;
         begun := begun || jsonb_build_object(known.query, jsonb_build_object(
             'record', known.id, 'batch', batch.id, 'secret', encode(known.secret, 'hex'), 'delivered_until', batch.since,
+            'bad_rows', (SELECT count(*) FROM debts_in(known.id) AS debt WHERE needs_person AND debt.why = 'bad'),
             'must_repeat', (SELECT max(rows_taken) FROM unnest(earlier))));
     END LOOP;
     RETURN jsonb_build_object('Begun', begun);
@@ -3068,6 +3585,11 @@ CREATE FUNCTION public.blocking_file(job public.export_jobs) RETURNS TABLE(name 
     WHERE EXISTS (SELECT FROM public.destinations WHERE id = job.destination_id AND contract @> '{"names_reused": true}')
 $$;
 
+-- True for a session of Waybill 0.3.0 or earlier. Later releases say which they are.
+CREATE FUNCTION public.caller_is_0_3_0() RETURNS boolean
+    LANGUAGE sql STABLE
+    RETURN ((current_setting('waybill.release'::text, true) IS NULL) AND (SESSION_USER ~ '^waybill_(api|corrector|dispatcher|reader|reconciler|recovery|worker)$'::text));
+
 -- Cancels all members of a set, or none. The caller holds the lock of the set's own job.
 CREATE FUNCTION public.cancel_members(named uuid, person text, why text) RETURNS text
     LANGUAGE plpgsql
@@ -3153,13 +3675,8 @@ BEGIN
             CROSS JOIN database_history() AS here
             WHERE failed.id = candidate.id AND outlook.verdict = 'due'
             ON CONFLICT DO NOTHING
-            RETURNING id, replaces_job_id, standing_order_id, priority, woken_at, gen_random_uuid() AS message_id),
-        wake AS (
-            INSERT INTO outbox (message_id, kind, job_id, created_at)
-            SELECT message_id, 'ExportReady', id, clock_timestamp() FROM created),
-        ready AS (
-            INSERT INTO outbox_claims (message_id, priority, ready_at) SELECT message_id, priority, woken_at FROM created)
-        SELECT id, replaces_job_id, standing_order_id FROM created;
+            RETURNING id, replaces_job_id, standing_order_id, priority, woken_at)
+        SELECT id, replaces_job_id, standing_order_id FROM created, add_wakeup(id, priority, woken_at);
     END LOOP;
 END $$;
 REVOKE ALL ON FUNCTION carry_out_standing_orders(most integer) FROM PUBLIC;
@@ -3176,6 +3693,20 @@ BEGIN
     RETURN (SELECT sha256(convert_to(string_agg(encode(sha256, 'hex') || '  ' || kept_files.name || E'\n', '' ORDER BY place), 'UTF8'))
             FROM public.jobs_of_set(public.set_of(own)) JOIN public.kept_files ON job_id = (job).id JOIN public.uploads ON uploads.id = upload_id);
 END $$;
+
+-- Makes the latest entry of each row that is neither returned nor released its current one.
+CREATE FUNCTION public.choose_current(keys uuid[]) RETURNS void
+    LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
+    AS $$
+BEGIN
+    UPDATE row_entries AS entry SET is_current = false
+    WHERE key = ANY (keys) AND is_current AND batch_id IS DISTINCT FROM (SELECT max(batch_id) FROM holders_of_row(entry.key));
+    UPDATE row_entries SET is_current = true WHERE ctid = ANY (ARRAY(
+        SELECT (SELECT ctid FROM row_entries WHERE key = one AND NOT is_current AND batch_id + 0 = (SELECT max(batch_id) FROM holders_of_row(one)))
+        FROM unnest(keys) AS one));
+END $$;
+REVOKE ALL ON FUNCTION choose_current(keys uuid[]) FROM PUBLIC;
 
 -- Begins a round at a destination whose rules in force are the caller's. While no answer is expected, a round is due
 -- once an hour.
@@ -3196,6 +3727,9 @@ BEGIN
     JOIN answer_folders AS folder ON folder.destination_id = own.id
     WHERE coalesce(expires_at < clock_timestamp(), true)
       AND (tried_at IS NULL OR requested_at > tried_at OR destinations.updated_at > tried_at
+           -- A round takes a session, so jobs get a turn before it goes on.
+           OR (due_at > tried_at AND due_at < clock_timestamp() - CASE
+                  WHEN EXISTS (SELECT FROM export_jobs WHERE destination_id = own.id AND status = 'Queued') THEN interval '30 seconds' ELSE interval '0' END)
            OR tried_at < clock_timestamp() - make_interval(secs => greatest((rules #>> '{answers,every_seconds}')::float8, CASE WHEN EXISTS (
                   SELECT FROM quotes WHERE destination_id = own.id AND kind = 'key'
                     AND authorized_at > statement_timestamp() - make_interval(secs => (rules #>> '{answers,period_seconds}')::float8))
@@ -3205,6 +3739,63 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION claim_answer_folder(served uuid[], digests text[], new_token uuid, lease interval, OUT destination uuid, OUT was_requested boolean) FROM PUBLIC;
 GRANT ALL ON FUNCTION claim_answer_folder TO waybill_worker;
+
+-- Chooses one of these destinations whose daily balance is due, or whose queries have changed since the last.
+CREATE FUNCTION public.claim_balance(served uuid[], query_digests text[]) RETURNS uuid
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    claimed uuid;
+BEGIN
+    -- The first balance follows the first file by a day, and a host that dies in one delays the next by an hour.
+    INSERT INTO row_balances (destination_id, due_at, query_digest)
+    SELECT destination_id, min(began_at) + interval '1 day', query_digests[array_position(served, destination_id)]
+    FROM row_records AS known, LATERAL (SELECT began_at FROM row_batches WHERE record_id = known.id ORDER BY id LIMIT 1) AS first
+    WHERE destination_id = ANY (served) GROUP BY destination_id ON CONFLICT DO NOTHING;
+    UPDATE row_balances SET due_at = clock_timestamp() + interval '1 hour', query_digest = query_digests[array_position(served, destination_id)]
+    WHERE destination_id = (
+        SELECT last.destination_id FROM unnest(served, query_digests) AS own (id, digest)
+        JOIN row_balances AS last ON last.destination_id = own.id JOIN destinations USING (id)
+        JOIN destination_versions AS version ON version.destination_id = own.id AND in_force_since IS NOT NULL AND version.query_digest = own.digest
+        WHERE enabled AND (due_at <= clock_timestamp() OR last.query_digest <> own.digest) AND why_rows_wait(own.id) IS NULL AND NOT installation_is_held()
+        ORDER BY due_at LIMIT 1 FOR UPDATE OF last SKIP LOCKED)
+    RETURNING destination_id INTO claimed;
+    RETURN claimed;
+END $$;
+REVOKE ALL ON FUNCTION claim_balance(served uuid[], query_digests text[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION claim_balance TO waybill_worker;
+
+-- What would keep any host from claiming a queued job that policy allows. It takes no lock, so it serves only to tell
+-- people.
+CREATE FUNCTION public.claim_obstacles(job public.export_jobs) RETURNS jsonb
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    RETURN jsonb_build_object(
+        'is_held', job_is_held(job),
+        'rate', (SELECT to_jsonb(one) FROM exhausted_rates(job.destination_id) AS one ORDER BY has_room_at DESC LIMIT 1),
+        'sessions', exhausted_sessions(job.destination_id, NULL),
+        'own_query_is_served', (
+            SELECT EXISTS (SELECT FROM served_versions AS served JOIN destination_versions AS version USING (destination_id, digest)
+                           WHERE destination_id = job.destination_id AND version.query_digest = bound.query_digest AND is_still_served(served))
+            FROM scheduled_jobs AS bound WHERE job_id = job.id AND awaits_query_approval(bound)),
+        'has_only_other_bundles', (
+            SELECT coalesce(bool_and(in_force_since IS NULL), false)
+            FROM served_versions AS served JOIN destination_versions USING (destination_id, digest)
+            WHERE destination_id = job.destination_id AND is_still_served(served)));
+END $$;
+REVOKE ALL ON FUNCTION claim_obstacles(job export_jobs) FROM PUBLIC;
+GRANT ALL ON FUNCTION claim_obstacles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- How far back Waybill moves :delivered_until after a purge: half of the way to the forgotten rows, because the query
+-- subtracts a margin.
+CREATE FUNCTION public.clear_of_purge(known public.row_records) RETURNS timestamp with time zone
+    LANGUAGE sql STABLE
+    RETURN ((known).purged_until + ((statement_timestamp() - (known).purged_until) / (2)::double precision));
+REVOKE ALL ON FUNCTION clear_of_purge(known row_records) FROM PUBLIC;
 
 -- The one change of state outside allowed_transitions, possible only for a job that a restore affected.
 CREATE FUNCTION public.close_held_job(tenant uuid, job uuid) RETURNS boolean
@@ -3271,7 +3862,9 @@ DECLARE
     ended record;
     problem problems;
 BEGIN
-    FOR ended IN SELECT * FROM open_problems WHERE state IN ('delivered', 'nothing_to_send', 'canceled') LIMIT 1000 LOOP
+    PERFORM settle_record(id)
+    FROM (SELECT id FROM row_records WHERE id = ANY (ARRAY(SELECT record_id FROM row_batches WHERE has_debts)) ORDER BY id FOR NO KEY UPDATE SKIP LOCKED) AS known;
+    FOR ended IN SELECT * FROM open_problems WHERE state IN ('delivered', 'nothing_to_send', 'canceled', 'rows_settled') LIMIT 1000 LOOP
         SELECT * INTO problem FROM problems WHERE id = ended.id AND raised_at = ended.raised_at AND closed_at IS NULL FOR UPDATE SKIP LOCKED;
         CONTINUE WHEN NOT FOUND;
         IF problem.why IS NULL THEN
@@ -3300,6 +3893,28 @@ END $$;
 REVOKE ALL ON FUNCTION close_removed_schedule(of_chain uuid) FROM PUBLIC;
 GRANT ALL ON FUNCTION close_removed_schedule TO waybill_api;
 
+-- Counts the rows of waiting files that the source still has, and forgets versions that a restore has put in doubt.
+CREATE FUNCTION public.compare_with_earlier_files(own public.row_batches, keys uuid[]) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    waiting bigint[] := files_within(own);
+    restored bigint := (SELECT restored_after FROM row_records WHERE id = own.record_id AND send = 'changes');
+BEGIN
+    IF waiting <> '{}' THEN
+        UPDATE row_batches SET rows_seen = rows_seen + seen.count
+        FROM (SELECT batch_id, count(*) FROM row_entries WHERE key = ANY (keys) AND is_current GROUP BY batch_id) AS seen
+        WHERE id = seen.batch_id AND id = ANY (waiting);
+    END IF;
+    -- The first builds after a restore get the rows that may have changed in the lost time. Nobody knows which version the partner has.
+    IF restored IS NOT NULL AND NOT EXISTS (
+           SELECT FROM row_batches WHERE record_id = own.record_id AND id > restored AND is_whole AND scope_digest = own.scope_digest
+             AND NOT was_lost_since(least(period_end, source_time, began_at))) THEN
+        UPDATE row_entries SET digest = NULL WHERE key = ANY (keys) AND is_current AND batch_id + 0 <= restored AND digest IS NOT NULL;
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION compare_with_earlier_files(own row_batches, keys uuid[]) FROM PUBLIC;
+
 -- Records a person's word that the records of a destination lack no row that has left. False during a hold.
 CREATE FUNCTION public.confirm_rows(destination uuid) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER
@@ -3309,7 +3924,10 @@ BEGIN
     IF installation_is_held() THEN
         RETURN false;
     END IF;
-    UPDATE row_records SET lacks_earlier_files = false, known_system = here.system, known_timeline = here.timeline
+    UPDATE row_records AS known
+    SET lacks_earlier_files = false, known_system = here.system, known_timeline = here.timeline,
+        checked_since = CASE WHEN wait_of_record(known) IN ('restored', 'earlier_files') THEN 'infinity' ELSE checked_since END,
+        restored_after = CASE WHEN wait_of_record(known) = 'restored' THEN (SELECT max(id) FROM row_batches) ELSE restored_after END
     FROM database_history() AS here WHERE destination_id = destination AND retired_at IS NULL;
     PERFORM wake_job(id) FROM (SELECT id FROM export_jobs WHERE destination_id = destination AND status = 'Queued' ORDER BY created_at LIMIT 1000) AS waiting;
     RETURN true;
@@ -3361,6 +3979,21 @@ END $$;
 REVOKE ALL ON FUNCTION count_refused_rows(of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint) FROM PUBLIC;
 GRANT ALL ON FUNCTION count_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
+
+-- The partner's own counts of a job's rows. A refusal always counts, and otherwise the latest decision does. The total
+-- and the accepted rows are null where the partner has not counted them.
+CREATE FUNCTION public.counts_of_partner(job uuid, OUT total bigint, OUT accepted bigint, OUT pending bigint, OUT refused bigint) RETURNS record
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    SELECT max((part).counted_rows), coalesce(max((part).counted_refused), 0) INTO total, refused FROM public.parts_of_job(job);
+    SELECT (part).counted_accepted, (part).counted_pending INTO accepted, pending FROM public.parts_of_job(job)
+    WHERE num_nonnulls((part).counted_accepted, (part).counted_pending) > 0 OR (part).file_result IN ('accepted', 'partly_accepted')
+    -- A mere receipt may be listed after the decision.
+    ORDER BY (part).counted_accepted IS NOT NULL OR (part).file_result IS DISTINCT FROM 'received' DESC, listed_at DESC LIMIT 1;
+    pending := coalesce(pending, 0);
+END $$;
+REVOKE ALL ON FUNCTION counts_of_partner(job uuid, OUT total bigint, OUT accepted bigint, OUT pending bigint, OUT refused bigint) FROM PUBLIC;
 
 -- Moves a schedule on by one run, which gets either its job or a row in open_periods.
 CREATE FUNCTION public.create_occurrence(destination uuid, own_definition jsonb, own_queries text, previous timestamp with time zone, due timestamp with time zone, job uuid, key text, unusable_key text, parameters jsonb, expected_by timestamp with time zone, latest timestamp with time zone, OUT moved_on boolean, OUT left_open text) RETURNS record
@@ -3512,23 +4145,115 @@ BEGIN
     FROM pg_control_system() AS control, public.database_origin AS origin;
 END $$;
 
--- The time up to which every row of this scope has been delivered; 1970 if there is none.
+-- The debts of a record whose rows have not arrived.
+CREATE FUNCTION public.debts_in(of_record integer) RETURNS SETOF public.row_debts
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT debt.* FROM public.row_batches AS origin JOIN public.row_debts AS debt ON debt.batch_id = origin.id
+    WHERE origin.record_id = of_record AND origin.has_debts
+      AND NOT coalesce(debt.position <@ ((SELECT jsonb_object_agg(payer, arrived) FROM public.paying_batches(of_record)) ->> carried_by::text)::int4multirange, false)
+$$;
+REVOKE ALL ON FUNCTION debts_in(of_record integer) FROM PUBLIC;
+
+-- Sends or writes off the rows that balances have found and that no run would take.
+CREATE FUNCTION public.decide_balanced_rows(of_record integer, sends boolean, person text, words_of_person text) RETURNS integer
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    keys uuid[];
+BEGIN
+    PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
+    keys := ARRAY(SELECT key FROM debts_in(of_record) AS debt
+                  WHERE needs_person AND (why = 'late' OR (NOT sends AND (is_missing OR why = 'unsure')
+                                                           AND (SELECT job_id IS NULL FROM row_batches WHERE id = debt.batch_id))) LIMIT 16384);
+    IF sends THEN
+        PERFORM make_due(keys);
+    ELSE
+        PERFORM write_off(of_record, keys, person, words_of_person);
+    END IF;
+    RETURN cardinality(keys);
+END $$;
+REVOKE ALL ON FUNCTION decide_balanced_rows(of_record integer, sends boolean, person text, words_of_person text) FROM PUBLIC;
+GRANT ALL ON FUNCTION decide_balanced_rows TO waybill_api;
+
+-- Makes the rows that a delivery owes owed, held or written_off. With only_stuck, it writes off only those that need a
+-- person.
+CREATE FUNCTION public.decide_rows_of(named uuid, decision text, only_stuck boolean, person text, words_of_person text) RETURNS integer
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    batch row_batches;
+    keys uuid[];
+BEGIN
+    FOR batch IN SELECT * FROM batches_of_delivery(own.tenant_id, owed_key(own)) ORDER BY record_id, id LOOP
+        PERFORM FROM row_records WHERE id = batch.record_id FOR NO KEY UPDATE;
+        PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = batch.record_id AND is_open;
+        IF settle_record(batch.record_id) THEN
+            RETURN 1;
+        END IF;
+        keys := ARRAY(SELECT key FROM debts_in(batch.record_id)
+                      WHERE owed_by @> batch.id AND (needs_person OR NOT (is_surplus AND batch_id = batch.id))
+                        AND CASE decision WHEN 'owed' THEN why = 'held' WHEN 'held' THEN why <> 'held'
+                                                                  ELSE needs_person OR NOT only_stuck END LIMIT 16384);
+        IF keys = '{}' THEN
+            UPDATE row_batches SET rows_dropped = 0 WHERE id = batch.id AND decision = 'written_off';
+            CONTINUE;
+        ELSIF decision = 'written_off' THEN
+            PERFORM write_off(batch.record_id, keys, person, words_of_person);
+        ELSE
+            UPDATE row_debts SET why = CASE decision WHEN 'held' THEN 'held' ELSE 'due' END WHERE key = ANY (keys);
+        END IF;
+        RETURN cardinality(keys);
+    END LOOP;
+    RETURN 0;
+END $$;
+REVOKE ALL ON FUNCTION decide_rows_of(named uuid, decision text, only_stuck boolean, person text, words_of_person text) FROM PUBLIC;
+GRANT ALL ON FUNCTION decide_rows_of TO waybill_api;
+
+-- The time up to which no row of this scope is owed; 1970 if there is none.
 CREATE FUNCTION public.delivered_until(of_record integer, scope bytea) RETURNS timestamp with time zone
-    LANGUAGE plpgsql STABLE
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
 DECLARE
     first_unsettled timestamptz;
     latest timestamptz;
+    owed_since timestamptz;
 BEGIN
     -- The standing is asked for, and not read from the row, so that a preview gets the same answer as a build.
     SELECT coalesce(min(began_at), 'infinity') INTO first_unsettled
-    FROM public.row_batches AS batch, public.standing_of_batch(batch) AS now
-    WHERE record_id = of_record AND batch.is_open AND (rows_taken > 0 OR built_at IS NULL) AND (now.is_open OR now.held <> batch.held);
-    SELECT covers_until INTO latest FROM public.row_batches
-    WHERE record_id = of_record AND scope_digest = scope AND covers_until < first_unsettled AND built_at < first_unsettled
-    ORDER BY covers_until DESC LIMIT 1;
-    RETURN coalesce(latest, 'epoch');
+    FROM row_batches AS batch, standing_of_batch(batch) AS now
+    WHERE record_id = of_record AND (batch.is_open OR batch.held <> applied) AND (rows_taken > 0 OR built_at IS NULL)
+      AND (now.is_open OR NOT applied * int4multirange(int4range(0, rows_read)) <@ now.held);
+    SELECT (batch).covers_until INTO latest
+    FROM (SELECT batch FROM row_batches AS batch
+          WHERE record_id = of_record AND scope_digest = scope AND covers_until < first_unsettled AND (built_at < first_unsettled OR since IS NULL)
+          ORDER BY covers_until DESC OFFSET 0) AS earlier
+    WHERE batch_has_arrived(batch) LIMIT 1;
+    SELECT min(since) INTO owed_since FROM row_batches AS origin
+    WHERE record_id = of_record AND has_debts AND scope_digest = scope
+      AND EXISTS (SELECT FROM debts_in(of_record) WHERE batch_id = origin.id AND why NOT IN ('late', 'unsure') OFFSET 0);
+    RETURN least(coalesce(latest, 'epoch'),
+                 (SELECT greatest(owed_since, clear_of_purge(known)) FROM row_records AS known WHERE id = of_record AND owed_since IS NOT NULL));
 END $$;
+REVOKE ALL ON FUNCTION delivered_until(of_record integer, scope bytea) FROM PUBLIC;
+GRANT ALL ON FUNCTION delivered_until TO waybill_api, waybill_worker;
+
+-- The key of a delivery that one of these words names, or that had one of these rows.
+CREATE FUNCTION public.delivery_quoted_by(destination uuid, words text[], digests uuid[]) RETURNS text
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    RETURN (SELECT delivery_key FROM export_jobs WHERE destination_id = destination AND id = coalesce(
+        (SELECT job_id FROM quotes WHERE destination_id = destination AND quote = ANY (words) ORDER BY authorized_at DESC LIMIT 1),
+        (SELECT jobs[cardinality(jobs)] FROM jobs_with_rows(digests) LIMIT 1)));
+END $$;
+REVOKE ALL ON FUNCTION delivery_quoted_by(destination uuid, words text[], digests uuid[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION delivery_quoted_by TO waybill_worker;
 
 -- How a delivery stands as a whole, and which of its jobs shows that. The console, the doctor, the metrics and the
 -- messages all take their answer from here. is_late: it is still owed, and has missed its deadline.
@@ -3537,80 +4262,15 @@ CREATE FUNCTION public.delivery_state(tenant uuid, key text, OUT state text, OUT
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
 DECLARE
-    delivery deliveries;
-    latest problems;
-    own export_jobs;
-    missing export_jobs;
-    keys text[];
-    is_dismissed boolean;
-    refused uuid;
+    file record := file_state(tenant, key);
 BEGIN
-    SELECT * INTO delivery FROM deliveries WHERE tenant_id = tenant AND delivery_key = key;
-    SELECT * INTO latest FROM problems WHERE tenant_id = tenant AND delivery_key = key ORDER BY closed_at DESC NULLS FIRST LIMIT 1;
-    is_late := false;
-    keys := key || ARRAY(SELECT delivery_key FROM export_jobs WHERE member_of = delivery.original_job_id AND replaces_job_id IS NULL);
-    SELECT one.id INTO job
-    FROM export_jobs AS one JOIN events ON events.job_id = one.id
-    WHERE one.tenant_id = tenant AND one.delivery_key = ANY (keys) AND events.type = 'job.contradicted' AND events.detail ->> 'status' = one.status
-      AND NOT EXISTS (SELECT FROM problems AS dismissed
-                      WHERE dismissed.tenant_id = tenant AND dismissed.delivery_key = key AND dismissed.closed_as = 'dismissed'
-                        AND dismissed.state = 'contradicted' AND dismissed.raised_at >= events.recorded_at)
-    ORDER BY events.id DESC LIMIT 1;
-    IF FOUND THEN
-        state := 'contradicted';
-        RETURN;
+    state := state_with_rows(tenant, key, file.state, file.job);
+    job := file.job;
+    is_late := file.is_late AND state = file.state;
+    IF state <> file.state AND caller_is_0_3_0() THEN
+        -- With these states, such a host neither announces the problem nor closes it.
+        state := CASE state WHEN 'rows_settled' THEN 'dismissed' ELSE 'waiting' END;
     END IF;
-    SELECT * INTO own FROM export_jobs WHERE tenant_id = tenant AND delivery_key = key
-    ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1;
-    -- A set stands as its first file that has not arrived, unless the set has ended without that file having failed.
-    IF cardinality(keys) > 1 AND own.status NOT IN ('Canceled', 'Stopped') AND NOT own.delivery_forgotten THEN
-        missing := (SELECT file.job FROM jobs_of_set(delivery.original_job_id) AS file WHERE (file.job).status <> 'Completed' ORDER BY place LIMIT 1);
-        IF missing.status IN ('Delivering', 'Failed', 'OutcomeUnknown')
-           OR (own.status IN ('Queued', 'Completed') AND (missing.status = 'Running' OR missing.replaces_job_id IS NOT NULL)) THEN
-            own := missing;
-        END IF;
-    END IF;
-    job := own.id;
-    -- Whatever goes wrong after a dismissal opens a new problem, which is then the latest.
-    is_dismissed := coalesce(latest.closed_as = 'dismissed' AND latest.job_id = own.id, false);
-    IF own.status = 'Completed' THEN
-        SELECT one.id INTO refused FROM export_jobs AS one JOIN job_answers AS standing ON standing.job_id = one.id
-        WHERE one.tenant_id = tenant AND one.delivery_key = ANY (keys) AND standing.result = 'partly_accepted' AND has_open_refusals(one.id)
-        ORDER BY standing.raised_at DESC LIMIT 1;
-        IF FOUND THEN
-            SELECT 'rows_refused', refused INTO state, job;
-            RETURN;
-        END IF;
-        state := CASE WHEN is_dismissed AND latest.state = 'contradicted' THEN 'dismissed' ELSE 'delivered' END;
-        RETURN;
-    ELSIF own.status = 'OutcomeUnknown' THEN
-        state := 'unknown';
-    ELSIF own.status IN ('Queued', 'Running', 'Delivering') THEN
-        state := CASE WHEN own.replaces_job_id IS NOT NULL AND own.standing_order_id IS NULL
-                           AND latest.id IS NOT NULL AND latest.closed_at IS NULL THEN 'replacing'
-                      WHEN delivery.deadline_missed AND NOT is_dismissed THEN 'overdue'
-                      WHEN own.status = 'Queued' THEN 'waiting'
-                      ELSE 'sending' END;
-    ELSIF own.rejection ->> 'code' = 'nothing_to_send' THEN
-        state := 'nothing_to_send';
-    ELSIF is_dismissed THEN
-        state := 'dismissed';
-    ELSIF (own.status IN ('Canceled', 'Stopped') OR NOT is_owed(delivery)) AND NOT set_has_begun(delivery.original_job_id) THEN
-        state := 'canceled';
-    ELSIF own.resends IS NOT NULL AND own.publish_intended_at IS NULL AND NOT set_has_begun(delivery.original_job_id)
-          AND EXISTS (SELECT FROM export_jobs AS later,
-                           LATERAL (SELECT one FROM export_jobs AS one WHERE id = delivery.original_job_id) AS original
-                      WHERE later.resends = (original.one).resends AND later.status = 'Completed' AND follows_resend(later, original.one)) THEN
-        -- A later resend has delivered the file, so this one is no longer owed.
-        state := 'canceled';
-    ELSIF own.status = 'Rejected' THEN
-        state := 'rejected';
-    ELSIF awaits_standing_order(own) IS NOT NULL THEN
-        state := CASE WHEN delivery.deadline_missed THEN 'overdue' ELSE 'waiting' END;
-    ELSE
-        state := 'failed';
-    END IF;
-    is_late := coalesce(delivery.deadline_missed, false) AND state IN ('unknown', 'replacing', 'overdue', 'rejected', 'failed');
 END $$;
 REVOKE ALL ON FUNCTION delivery_state(tenant uuid, key text, OUT state text, OUT job uuid, OUT is_late boolean) FROM PUBLIC;
 GRANT ALL ON FUNCTION delivery_state TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
@@ -3633,6 +4293,24 @@ BEGIN
             FROM public.kept_files AS kept WHERE job_id = named);
 END $$;
 
+-- What a destination owes, how far it has delivered, and what its last balance found.
+CREATE FUNCTION public.describe_record_of(destination uuid) RETURNS jsonb
+    LANGUAGE sql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    SELECT jsonb_build_object(
+        'owed', (SELECT coalesce(jsonb_object_agg(why, count), '{}') FROM (SELECT why, count(*) FROM owed_at(destination) GROUP BY why) AS counted),
+        'delivered_until', (SELECT coalesce(jsonb_object_agg(query, delivered_until(known.id, scope_digest)), '{}')
+                            FROM row_records AS known, LATERAL (SELECT scope_digest FROM row_batches WHERE record_id = known.id AND covers_until IS NOT NULL
+                                                                ORDER BY id DESC LIMIT 1) AS last
+                            WHERE destination_id = destination AND retired_at IS NULL),
+        'change', what_has_changed(destination),
+        'balanced_at', (SELECT ended_at FROM row_balances WHERE destination_id = destination),
+        'balance', (SELECT sentence FROM row_balances WHERE destination_id = destination))
+$$;
+REVOKE ALL ON FUNCTION describe_record_of(destination uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION describe_record_of TO waybill_api, waybill_reader, waybill_worker;
+
 -- What the record says about the rows of a job: how many it took, what has become of them, and which arrived twice.
 CREATE FUNCTION public.describe_rows_of(named uuid) RETURNS jsonb
     LANGUAGE plpgsql STABLE SECURITY DEFINER
@@ -3651,12 +4329,19 @@ BEGIN
     END IF;
     RETURN jsonb_build_object(
         'fate', fate,
+        'owed', owed_rows_of(own),
+        'is_before_loss', was_lost_since(own.created_at),
+        'has_purged_rows', EXISTS (SELECT FROM row_records WHERE destination_id = own.destination_id AND retired_at IS NULL AND purged_until IS NOT NULL),
+        'sums', sums_of(senders),
         'queries', ARRAY(
             SELECT jsonb_build_object(
                 'query', known.query, 'send', batch.send, 'taken', rows_taken, 'deferred', rows_deferred,
-                'withheld', rows_read - rows_taken - rows_deferred, 'is_complete', built_at IS NOT NULL,
+                'withheld', rows_read - rows_taken - rows_deferred - rows_left, 'left_owed', rows_left,
+                'withholds_taken', known.retired_at IS NULL AND (
+                    SELECT true FROM row_entries WHERE batch_id = batch.id AND position <@ carried.positions AND is_current LIMIT 1) IS NOT NULL,
+                'gone', CASE fate WHEN 'pending' THEN rows_gone ELSE 0 END, 'delivered_until', since, 'is_complete', built_at IS NOT NULL,
                 'followed_by', (SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key) FROM export_jobs
-                                WHERE id = (SELECT successor_of_batch(batch) WHERE fate = 'returned')))
+                                WHERE id = (SELECT successor_of_batch(batch) WHERE fate = 'returned' AND NOT EXISTS (SELECT FROM rows_owed_by(batch)))))
             FROM rows_carried_by(own) AS carried JOIN row_batches AS batch ON batch.id = carried.batch_id
             JOIN row_records AS known ON known.id = batch.record_id ORDER BY known.query),
         'depends_on_period', EXISTS (SELECT FROM destination_versions
@@ -3683,7 +4368,8 @@ BEGIN
             FROM public.uploads AS one WHERE id = upload);
 END $$;
 
--- Discards the kept file, and its approval, when an edit changes what the file was built from.
+-- Discards the kept file, and its approval, when an edit changes what the file was built from. The need for an approval
+-- follows the job to another destination.
 CREATE FUNCTION public.discard_kept_file() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
@@ -3692,6 +4378,12 @@ BEGIN
     IF OLD.resends IS NOT NULL OR set_of(OLD) IS NOT NULL THEN
         RAISE EXCEPTION 'job % sends a file that was built before, so its terms cannot change', OLD.id USING ERRCODE = 'WB004';
     ELSIF (NEW.scope, NEW.destination_id) <> (OLD.scope, OLD.destination_id) THEN
+        IF OLD.destination_id <> NEW.destination_id
+           AND (keeping_rules_of(OLD) @> '{"approval": true}' OR (SELECT needs_second_person FROM kept_files WHERE job_id = OLD.id)) THEN
+            UPDATE deliveries
+            SET carried_rules = jsonb_strip_nulls(jsonb_build_object('approval', true, 'independent_approver', keeping_rules_of(OLD) -> 'independent_approver'))
+            WHERE tenant_id = OLD.tenant_id AND delivery_key = OLD.delivery_key;
+        END IF;
         DELETE FROM kept_files WHERE job_id = OLD.id;
         DELETE FROM content_digests WHERE job_id = OLD.id;
     END IF;
@@ -3712,6 +4404,22 @@ END $$;
 REVOKE ALL ON FUNCTION dismiss_answer(tenant uuid, of_answer uuid, person text, reason text) FROM PUBLIC;
 GRANT ALL ON FUNCTION dismiss_answer TO waybill_api;
 
+-- Dismisses the answers of a destination that were both written and fetched before this one, and counts them.
+CREATE FUNCTION public.dismiss_earlier_answers(tenant uuid, of_answer uuid, person text, reason text) RETURNS bigint
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    WITH dismissed AS (
+        UPDATE answers AS earlier SET needs_person = false, dismissed_by = person, dismissed_because = reason, dismissed_at = clock_timestamp()
+        FROM answers AS named
+        WHERE named.tenant_id = tenant AND named.id = of_answer AND earlier.destination_id = named.destination_id AND earlier.needs_person
+          AND earlier.listed_at < named.listed_at AND earlier.listed_modified <= named.listed_modified
+        RETURNING 1)
+    SELECT count(*) FROM dismissed
+$$;
+REVOKE ALL ON FUNCTION dismiss_earlier_answers(tenant uuid, of_answer uuid, person text, reason text) FROM PUBLIC;
+GRANT ALL ON FUNCTION dismiss_earlier_answers TO waybill_api;
+
 -- Records a person's word that nobody needs to act on a problem, which is named by its own id or by that of its job. It
 -- changes no job.
 CREATE FUNCTION public.dismiss_problem(tenant uuid, named uuid, person text, reason text, OUT outcome text, OUT found_state text, OUT found_job uuid) RETURNS record
@@ -3731,6 +4439,8 @@ BEGIN
         outcome := 'NothingToDismiss';
     ELSIF found_state = 'unknown' THEN
         outcome := 'OutcomeUnknown';
+    ELSIF found_state = 'rows_owed' THEN
+        outcome := 'RowsOwed';
     ELSIF named NOT IN (problem.id, found_job, coalesce(of_set, found_job)) THEN
         -- The person may not know what has happened since.
         outcome := 'AnotherJob';
@@ -3918,6 +4628,34 @@ BEGIN
         ELSE false END;
 END $$;
 
+-- The rates of a destination and of its endpoint that leave no room for a claim now.
+CREATE FUNCTION public.exhausted_rates(destination uuid) RETURNS TABLE(rate jsonb, has_room_at timestamp with time zone)
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN QUERY
+    SELECT bound.rate, oldest.recorded_at + period
+    FROM public.destination_limits AS bound, make_interval(secs => (bound.rate ->> 'seconds')::float8) AS period,
+         LATERAL (SELECT recorded_at FROM public.export_attempt_events AS claimed
+                  WHERE claimed.kind = 'Claimed' AND claimed.detail ->> 'destination_id' = ANY (bound.members::text[])
+                    AND claimed.recorded_at > (SELECT clock_timestamp()) - period
+                  ORDER BY recorded_at DESC OFFSET (bound.rate ->> 'jobs')::bigint - 1 LIMIT 1) AS oldest
+    WHERE bound.destination_id = destination;
+END $$;
+
+-- The limit of sessions that those before this holder have used up, or null if there is room.
+CREATE FUNCTION public.exhausted_sessions(destination uuid, who uuid) RETURNS bigint
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN (SELECT min(bound.sessions) FROM destination_limits AS bound
+            WHERE bound.destination_id = destination
+              AND bound.sessions <= (SELECT count(*) FROM session_slots AS slot
+                                     WHERE slot.destination_id = ANY (bound.members) AND slot.expires_at >= clock_timestamp()
+                                       AND slot.turn < ALL (SELECT turn FROM session_slots WHERE holder = who)));
+END $$;
+REVOKE ALL ON FUNCTION exhausted_sessions(destination uuid, who uuid) FROM PUBLIC;
+
 -- The key of the delivery that counts as an expected file: the first that starts in this time, or has the due time as
 -- its deadline, and was not canceled.
 CREATE FUNCTION public.expected_delivery(destination uuid, later_than timestamp with time zone, until timestamp with time zone, due timestamp with time zone) RETURNS text
@@ -3998,6 +4736,94 @@ BEGIN
       AND ((one).failure_reason IS DISTINCT FROM 'BuildFailed' OR (one).resends IS NOT NULL OR public.set_of(one) IS NOT NULL);
 END $$;
 
+-- How the file of a delivery stands, whatever has become of its rows since.
+CREATE FUNCTION public.file_state(tenant uuid, key text, OUT state text, OUT job uuid, OUT is_late boolean) RETURNS record
+    LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    delivery deliveries;
+    latest problems;
+    own export_jobs;
+    missing export_jobs;
+    keys text[];
+    is_dismissed boolean;
+    refused uuid;
+BEGIN
+    SELECT * INTO delivery FROM deliveries WHERE tenant_id = tenant AND delivery_key = key;
+    SELECT * INTO latest FROM problems WHERE tenant_id = tenant AND delivery_key = key ORDER BY closed_at DESC NULLS FIRST LIMIT 1;
+    is_late := false;
+    keys := key || ARRAY(SELECT delivery_key FROM export_jobs WHERE member_of = delivery.original_job_id AND replaces_job_id IS NULL);
+    SELECT one.id INTO job
+    FROM export_jobs AS one JOIN events ON events.job_id = one.id
+    WHERE one.tenant_id = tenant AND one.delivery_key = ANY (keys) AND events.type = 'job.contradicted' AND events.detail ->> 'status' = one.status
+      AND NOT EXISTS (SELECT FROM problems AS dismissed
+                      WHERE dismissed.tenant_id = tenant AND dismissed.delivery_key = key AND dismissed.closed_as = 'dismissed'
+                        AND dismissed.state = 'contradicted' AND dismissed.raised_at >= events.recorded_at)
+    ORDER BY events.id DESC LIMIT 1;
+    IF FOUND THEN
+        state := 'contradicted';
+        RETURN;
+    END IF;
+    SELECT * INTO own FROM export_jobs WHERE tenant_id = tenant AND delivery_key = key
+    ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1;
+    -- A set stands as its first file that has not arrived, unless the set has ended without that file having failed.
+    IF cardinality(keys) > 1 AND own.status NOT IN ('Canceled', 'Stopped') AND NOT own.delivery_forgotten THEN
+        missing := (SELECT file.job FROM jobs_of_set(delivery.original_job_id) AS file WHERE (file.job).status <> 'Completed' ORDER BY place LIMIT 1);
+        IF missing.status IN ('Delivering', 'Failed', 'OutcomeUnknown')
+           OR (own.status IN ('Queued', 'Completed') AND (missing.status = 'Running' OR missing.replaces_job_id IS NOT NULL)) THEN
+            own := missing;
+        END IF;
+    END IF;
+    job := own.id;
+    -- Whatever goes wrong after a dismissal opens a new problem, which is then the latest.
+    is_dismissed := coalesce(latest.closed_as = 'dismissed' AND latest.job_id = own.id, false);
+    IF own.status = 'Completed' THEN
+        SELECT one.id INTO refused FROM export_jobs AS one JOIN job_answers AS standing ON standing.job_id = one.id
+        WHERE one.tenant_id = tenant AND one.delivery_key = ANY (keys) AND standing.result = 'partly_accepted' AND has_open_refusals(one.id)
+        ORDER BY standing.raised_at DESC LIMIT 1;
+        IF FOUND THEN
+            SELECT 'rows_refused', refused INTO state, job;
+            RETURN;
+        END IF;
+        state := CASE WHEN is_dismissed AND latest.state = 'contradicted' THEN 'dismissed' ELSE 'delivered' END;
+        RETURN;
+    ELSIF own.status = 'OutcomeUnknown' THEN
+        state := 'unknown';
+    ELSIF own.status IN ('Queued', 'Running', 'Delivering') THEN
+        state := CASE WHEN own.replaces_job_id IS NOT NULL AND own.standing_order_id IS NULL
+                           AND latest.id IS NOT NULL AND latest.closed_at IS NULL THEN 'replacing'
+                      WHEN delivery.deadline_missed AND NOT is_dismissed THEN 'overdue'
+                      WHEN own.status = 'Queued' THEN 'waiting'
+                      ELSE 'sending' END;
+    ELSIF own.rejection ->> 'code' = 'nothing_to_send' THEN
+        -- An empty replacement does not make up for a file that had rows.
+        state := CASE WHEN is_dismissed THEN 'dismissed'
+                      WHEN latest.id IS NOT NULL AND latest.closed_as IS DISTINCT FROM 'nothing_to_send' AND EXISTS (
+                          SELECT FROM export_jobs AS one LEFT JOIN kept_files AS kept ON kept.job_id = one.id
+                          WHERE one.tenant_id = tenant AND one.delivery_key = key AND coalesce(one.row_count, kept.row_count) > 0)
+                      THEN 'rejected' ELSE 'nothing_to_send' END;
+    ELSIF is_dismissed THEN
+        state := 'dismissed';
+    ELSIF (own.status IN ('Canceled', 'Stopped') OR NOT is_owed(delivery)) AND NOT set_has_begun(delivery.original_job_id) THEN
+        state := 'canceled';
+    ELSIF own.resends IS NOT NULL AND own.publish_intended_at IS NULL AND NOT set_has_begun(delivery.original_job_id)
+          AND EXISTS (SELECT FROM export_jobs AS later,
+                           LATERAL (SELECT one FROM export_jobs AS one WHERE id = delivery.original_job_id) AS original
+                      WHERE later.resends = (original.one).resends AND later.status = 'Completed' AND follows_resend(later, original.one)) THEN
+        -- A later resend has delivered the file, so this one is no longer owed.
+        state := 'canceled';
+    ELSIF own.status = 'Rejected' THEN
+        state := 'rejected';
+    ELSIF awaits_standing_order(own) IS NOT NULL THEN
+        state := CASE WHEN delivery.deadline_missed THEN 'overdue' ELSE 'waiting' END;
+    ELSE
+        state := 'failed';
+    END IF;
+    is_late := coalesce(delivery.deadline_missed, false) AND state IN ('unknown', 'replacing', 'overdue', 'rejected', 'failed');
+END $$;
+REVOKE ALL ON FUNCTION file_state(tenant uuid, key text, OUT state text, OUT job uuid, OUT is_late boolean) FROM PUBLIC;
+
 -- The deliveries, missing expected files and runs without a job that were due in this time, at all destinations of a
 -- tenant or at the wanted ones. A scheduled delivery is due at its run, another at its deadline, and one without a
 -- deadline when it may start.
@@ -4035,6 +4861,8 @@ BEGIN
     judged AS MATERIALIZED (
         SELECT original.*,
                CASE WHEN NOT EXISTS (SELECT FROM public.problems WHERE tenant_id = tenant AND delivery_key = original.delivery_key)
+                         AND original.id NOT IN (SELECT job_id FROM public.row_batches WHERE has_debts AND job_id IS NOT NULL)
+                         AND (original.status <> 'Canceled' OR (SELECT true FROM public.row_batches WHERE job_id = original.id LIMIT 1) IS NULL)
                     THEN CASE original.status WHEN 'Completed' THEN 'delivered' WHEN 'Queued' THEN 'waiting' WHEN 'Canceled' THEN 'canceled' END
                END AS plain_state
         FROM original WHERE wanted IS NULL OR original.destination_id = ANY (wanted))
@@ -4053,6 +4881,16 @@ BEGIN
     WHERE destinations.tenant_id = tenant AND run.job_id IS NULL AND run.period_end >= since AND run.period_end < before
       AND (wanted IS NULL OR run.destination_id = ANY (wanted));
 END $$;
+
+-- The unsettled batches whose rows the query of this one should return too.
+CREATE FUNCTION public.files_within(own public.row_batches) RETURNS bigint[]
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN ARRAY(SELECT id FROM row_batches AS other
+                 WHERE record_id = own.record_id AND is_open AND kind = 'file' AND built_at < own.began_at AND rows_taken > 0 AND sees_all_of(own, other));
+END $$;
+REVOKE ALL ON FUNCTION files_within(own row_batches) FROM PUBLIC;
 
 -- All findings about one row. OFFSET keeps the planner from scanning a whole part for each row, as it would before the
 -- table has statistics.
@@ -4083,6 +4921,16 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION finish_audit(entry bigint, result text) FROM PUBLIC;
 GRANT ALL ON FUNCTION finish_audit TO waybill_api, waybill_corrector, waybill_worker;
+
+-- Ends a balance that has read all its rows.
+CREATE FUNCTION public.finish_balance(named bigint) RETURNS void
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    UPDATE row_batches SET built_at = clock_timestamp() WHERE id = named AND kind = 'balance'
+$$;
+REVOKE ALL ON FUNCTION finish_balance(named bigint) FROM PUBLIC;
+GRANT ALL ON FUNCTION finish_balance TO waybill_worker;
 
 -- Ends a reading, so that its findings count. False if another reading has begun.
 CREATE FUNCTION public.finish_reading(of_answer uuid, token uuid, ended_as text, why text, digest bytea, signer text, decrypted boolean) RETURNS boolean
@@ -4116,12 +4964,24 @@ CREATE FUNCTION public.finish_rows(named bigint, read integer, is_whole boolean)
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
+DECLARE
+    own row_batches;
 BEGIN
     PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
     UPDATE row_batches
-    SET built_at = coalesce(built_at, clock_timestamp()), covers_until = CASE WHEN is_whole AND rows_deferred = 0 THEN covers_until END
-    WHERE id = named AND rows_read = read AND NOT isempty(held);
-    RETURN FOUND;
+    SET built_at = coalesce(built_at, clock_timestamp()), covers_until = CASE WHEN finish_rows.is_whole AND rows_deferred = 0 THEN covers_until END,
+        is_whole = finish_rows.is_whole AND kind = 'file' AND repeats IS NULL
+    WHERE id = named AND rows_read = read AND NOT isempty(held) RETURNING * INTO own;
+    IF own.is_whole THEN
+        UPDATE row_batches SET rows_gone = greatest(0, rows_taken - rows_seen) WHERE id = ANY (files_within(own));
+        -- The limit keeps this statement short. The next build marks further rows.
+        UPDATE row_debts SET is_missing = true WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM row_debts
+            WHERE batch_id = ANY (ARRAY(SELECT id FROM row_batches AS origin WHERE record_id = own.record_id AND has_debts AND sees_all_of(own, origin)))
+              AND seen_by < named AND carried_by IS NULL AND NOT is_missing AND why NOT IN ('late', 'unsure') LIMIT 250000));
+    END IF;
+    PERFORM raise_debts(own.record_id);
+    RETURN own.id IS NOT NULL;
 END $$;
 REVOKE ALL ON FUNCTION finish_rows(named bigint, read integer, is_whole boolean) FROM PUBLIC;
 GRANT ALL ON FUNCTION finish_rows TO waybill_worker;
@@ -4186,6 +5046,21 @@ BEGIN
     RETURN NULL;
 END $$;
 
+-- Ties each of these debts to the batch that has its row now, in the owed version or a newer one.
+CREATE FUNCTION public.follow_debts(of_record integer, keys uuid[]) RETURNS void
+    LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
+    AS $$
+DECLARE
+    rule text := (SELECT send FROM row_records WHERE id = of_record);
+BEGIN
+    UPDATE row_debts AS debt SET (carried_by, position) = (
+        SELECT entry.batch_id, entry.position FROM row_entries AS entry
+        WHERE entry.key = debt.key AND is_current AND (rule = 'once' OR entry.digest = debt.digest OR entry.batch_id > debt.seen_by))
+    WHERE key = ANY (keys) AND (carried_by IS NOT NULL OR (SELECT true FROM row_entries WHERE key = debt.key AND is_current));
+END $$;
+REVOKE ALL ON FUNCTION follow_debts(of_record integer, keys uuid[]) FROM PUBLIC;
+
 -- Records what the version in force expects. Changed times apply from now on.
 CREATE FUNCTION public.follow_expected_files(destination uuid, wanted jsonb) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER
@@ -4202,6 +5077,45 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION follow_expected_files(destination uuid, wanted jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION follow_expected_files TO waybill_worker;
+
+-- Gives new records the receiver in force, withdraws approvals for another one, and notices a destination that takes
+-- the place of another.
+CREATE FUNCTION public.follow_receiver(own public.destination_versions, former public.destination_versions) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    earlier uuid;
+BEGIN
+    UPDATE row_records AS known SET receiver = own.receiver
+    WHERE destination_id = own.destination_id AND retired_at IS NULL
+      AND (receiver IS NULL OR (receiver <> own.receiver AND NOT has_sent_rows(id) AND former_record(known, NULL) IS NULL));
+    -- A record from an earlier release learns its source from the next build, unless the query's address is edited before that.
+    UPDATE row_records SET sources = '{the database at its former address}'
+    WHERE destination_id = own.destination_id AND sources = '{}' AND former.digest IS NOT NULL AND EXISTS (
+        SELECT FROM unnest('{url,url_file,url_env}'::text[]) AS name, format('queries.%s.%s', query, name) AS key
+        WHERE own.description -> key IS DISTINCT FROM former.description -> key);
+    -- The edit may have undone what a build had noticed. Otherwise the next build asks again.
+    UPDATE row_records SET question = NULL WHERE destination_id = own.destination_id AND question <> 'takeover' AND own.digest <> former.digest;
+    IF own.receiver <> former.receiver THEN
+        UPDATE kept_files SET approved_by = NULL, approved_at = NULL, approved_by_second_person = false, token_issued_by = NULL
+        WHERE approved_by IS NOT NULL
+          AND job_id IN (SELECT id FROM export_jobs WHERE destination_id = own.destination_id AND status IN ('Queued', 'Running', 'Failed'));
+    END IF;
+    IF former.digest IS NULL OR own.receiver <> former.receiver THEN
+        SELECT other.id INTO earlier
+        FROM destinations AS new JOIN destinations AS other ON other.tenant_id = new.tenant_id AND other.id <> new.id
+        JOIN destination_versions AS its ON its.destination_id = other.id AND its.in_force_since IS NOT NULL
+        WHERE new.id = own.destination_id AND new.rules ? 'rows' AND (other.name = new.name OR its.receiver = own.receiver)
+          -- Two destinations may well send different rows to one folder.
+          AND (NOT other.enabled OR its.query_digest = own.query_digest
+               OR NOT EXISTS (SELECT FROM served_versions AS served WHERE destination_id = other.id AND is_still_served(served)))
+          AND EXISTS (SELECT FROM row_records WHERE destination_id = other.id AND retired_at IS NULL AND send <> 'all' AND has_sent_rows(id))
+        ORDER BY other.name = new.name DESC, its.query_digest = own.query_digest DESC, other.enabled, other.updated_at DESC LIMIT 1;
+        UPDATE row_records SET question = 'takeover', question_about = earlier
+        WHERE destination_id = own.destination_id AND retired_at IS NULL AND earlier IS NOT NULL AND NOT has_sent_rows(id);
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION follow_receiver(own destination_versions, former destination_versions) FROM PUBLIC;
 
 -- Gives each query with a row_key its record, and retires the records of the others.
 CREATE FUNCTION public.follow_row_rules() RETURNS trigger
@@ -4365,10 +5279,16 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION forget_refused_login() FROM PUBLIC;
 
+-- The record that a query had when it last delivered to the present receiver, from this source if one is named.
+CREATE FUNCTION public.former_record(known public.row_records, source text) RETURNS integer
+    LANGUAGE sql STABLE
+    RETURN (SELECT max(row_records.id) AS max FROM public.row_records WHERE ((row_records.destination_id = (former_record.known).destination_id) AND (row_records.former_query = (former_record.known).query) AND (row_records.row_key = (former_record.known).row_key) AND (row_records.receiver = public.receiver_in_force(row_records.destination_id)) AND ((former_record.source IS NULL) OR (former_record.source = ANY (row_records.sources)))));
+REVOKE ALL ON FUNCTION former_record(known row_records, source text) FROM PUBLIC;
+
 -- Lets the next job have a turn's number, unless a file with it may have arrived.
 CREATE FUNCTION public.give_back_serial(turn public.turns) RETURNS boolean
     LANGUAGE plpgsql
-    AS $_$
+    AS $$
 DECLARE
     days date[] := (SELECT serial_period(rules, turn.day) FROM destinations WHERE id = turn.destination_id);
 BEGIN
@@ -4377,9 +5297,8 @@ BEGIN
     ELSIF set_has_begun(turn.original_job_id)
           OR EXISTS (SELECT FROM export_jobs AS original JOIN export_jobs AS job USING (tenant_id, delivery_key)
                      WHERE original.id = turn.original_job_id
-                       AND (may_have_arrived(job) OR job.status = 'OutcomeUnknown'
-                            OR job.failure_reason IN ('FinalNameOccupied', 'OriginalDelivered')
-                            OR EXISTS (SELECT FROM export_attempt_events WHERE job_id = job.id AND detail @? '$.acknowledgments[*].says'))) THEN
+                       -- Whoever wrote a file under this name, the partner has seen its number.
+                       AND ((arrival_of(job)).arrival <> 'never' OR job.failure_reason = 'FinalNameOccupied')) THEN
         -- A period remembers its numbers by their turns, and this turn may be gone.
         INSERT INTO spent_serials AS spent
         SELECT turn.destination_id, turn.day, turn.round, turn.serial, false
@@ -4395,7 +5314,7 @@ BEGIN
     UPDATE serial_numbers SET last = last - 1
     WHERE destination_id = turn.destination_id AND (round, last) = (turn.round, turn.serial) AND coalesce(spent_through < last, true);
     RETURN FOUND OR days IS NOT NULL;
-END $_$;
+END $$;
 REVOKE ALL ON FUNCTION give_back_serial(turn turns) FROM PUBLIC;
 
 -- Makes the due time of an expected file the deadline of its delivery, unless that has an earlier one.
@@ -4534,8 +5453,7 @@ DECLARE
     kept kept_files := (SELECT one FROM kept_files AS one WHERE job_id = NEW.id);
     of_set uuid;
 BEGIN
-    IF NOT coalesce(kept.is_fixed, false)
-       AND EXISTS (SELECT FROM destinations WHERE id = NEW.destination_id AND rules @> '{"keeping": {"approval": true}}') THEN
+    IF NOT coalesce(kept.is_fixed, false) AND keeping_rules_of(NEW) @> '{"approval": true}' THEN
         RAISE EXCEPTION 'the file of job % is not approved', NEW.id USING ERRCODE = 'WB009';
     ELSIF kept.job_id IS NULL THEN
         RETURN NEW;
@@ -4610,9 +5528,8 @@ BEGIN
         RETURN NULL;
     END IF;
     -- An approval covers one arrival.
-    IF EXISTS (SELECT FROM export_jobs AS one WHERE tenant_id = NEW.tenant_id AND delivery_key = NEW.delivery_key
-                                                AND (status = 'OutcomeUnknown' OR may_have_arrived(one))) THEN
-        SELECT NULL, NULL, false, NULL INTO kept.approved_by, kept.approved_at, kept.approved_by_second_person, kept.waits_because;
+    IF arrival_of_delivery(NEW.tenant_id, NEW.delivery_key) <> 'never' THEN
+        SELECT NULL, NULL, NULL, false, NULL INTO kept.token_issued_by, kept.approved_by, kept.approved_at, kept.approved_by_second_person, kept.waits_because;
     END IF;
     IF kept.job_id IS NOT NULL THEN
         SELECT NEW.id, true INTO kept.job_id, kept.is_fixed;
@@ -4666,7 +5583,12 @@ BEGIN
           AND NOT EXISTS (SELECT FROM problems
                           WHERE tenant_id = job.tenant_id AND delivery_key = owed_key(job) AND closed_as = 'dismissed' AND state = 'rows_refused'
                             AND problems.raised_at >= standing.raised_at)
-          AND (standing.is_disputed OR standing.disputed_rows > 0 OR standing.refused_groups > 0 OR standing.refused_rows = 0
+          AND (standing.is_disputed OR standing.disputed_rows > 0
+               -- Any row may be among those that the partner has not named.
+               OR ((standing.refused_groups > 0 OR standing.refused_rows = 0 OR standing.counts_disagree)
+                   AND (SELECT bool_or(is_current OR NOT withholds_rows(batch.record_id))
+                        FROM rows_carried_by(job) AS one JOIN row_batches AS batch ON batch.id = one.batch_id
+                        JOIN row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions) IS NOT FALSE)
                OR EXISTS (SELECT FROM refused_rows_on_record(of_job) WHERE coalesce(is_current, true))));
 END $$;
 REVOKE ALL ON FUNCTION has_open_refusals(of_job uuid) FROM PUBLIC;
@@ -4678,6 +5600,16 @@ GRANT ALL ON FUNCTION has_open_refusals TO waybill_api, waybill_corrector, waybi
 CREATE FUNCTION public.has_same_times(before jsonb, after jsonb) RETURNS boolean
     LANGUAGE sql IMMUTABLE
     RETURN COALESCE((((before -> 'cron'::text) = (after -> 'cron'::text)) AND ((before -> 'time_zone'::text) = (after -> 'time_zone'::text)) AND (COALESCE((before ->> 'on_day_off'::text), 'skip'::text) = COALESCE((after ->> 'on_day_off'::text), 'skip'::text)) AND (((after ->> 'on_day_off'::text) = ANY (ARRAY['before'::text, 'after'::text])) OR (((after -> 'days_off'::text) @> (before -> 'days_off'::text)) AND (((after ->> 'on_day_off'::text) = 'run'::text) OR (COALESCE((after #> '{calendar,days_off}'::text[]), '[]'::jsonb) @> COALESCE((before #> '{calendar,days_off}'::text[]), '[]'::jsonb)))))), false);
+
+-- False while a record has no row that has left or is leaving, so that no change can make it wrong.
+CREATE FUNCTION public.has_sent_rows(of_record integer) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM row_batches AS batch WHERE record_id = of_record AND rows_taken > 0 AND NOT isempty(held) AND (
+        kind = 'skip' OR EXISTS (SELECT FROM carriers_of(batch) WHERE (job).status IN ('Running', 'Delivering') OR fate_of_rows(job) IN ('arrived', 'in_doubt'))));
+END $$;
+REVOKE ALL ON FUNCTION has_sent_rows(of_record integer) FROM PUBLIC;
 
 -- The last number that a period has used, or nulls.
 CREATE FUNCTION public.highest_serial(destination uuid, days date[], OUT in_round integer, OUT number bigint) RETURNS record
@@ -4756,6 +5688,21 @@ BEGIN
     RETURN NEW;
 END $$;
 
+-- Says whether the rows of a delivery are held when they return. No build can then take them between its end and a
+-- person's decision.
+CREATE FUNCTION public.hold_rows_of(named uuid, holds boolean) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+BEGIN
+    PERFORM FROM row_records WHERE destination_id = own.destination_id ORDER BY id FOR NO KEY UPDATE;
+    UPDATE row_batches SET holds_returned = holds WHERE id = ANY (ARRAY(SELECT id FROM batches_of_delivery(own.tenant_id, owed_key(own))));
+END $$;
+REVOKE ALL ON FUNCTION hold_rows_of(named uuid, holds boolean) FROM PUBLIC;
+GRANT ALL ON FUNCTION hold_rows_of TO waybill_api;
+
 -- Skips the replacement that a held standing order would create.
 CREATE FUNCTION public.hold_standing_order() RETURNS trigger
     LANGUAGE plpgsql
@@ -4788,6 +5735,9 @@ CREATE FUNCTION public.incident_files(incident bigint, has_ended boolean) RETURN
                'count', count(*), 'destinations', count(DISTINCT problem.destination_id),
                -- At the end, the files that never arrived come first.
                'files', (array_agg(jsonb_build_object(
+                   'tenant', problem.tenant_id,
+                   'tenant_name', CASE WHEN (SELECT count(DISTINCT tenant_id) > 1 FROM public.destinations)
+                                       THEN coalesce(destinations.tenant_name, problem.tenant_id::text) END,
                    'destination', problem.destination_id, 'destination_name', destinations.name, 'job', job.id,
                    'delivery_key', problem.delivery_key, 'file', job.expected_file_name, 'outcome', problem.closed_as)
                    ORDER BY problem.closed_as = 'delivered', problem.opened_at))[:10])
@@ -4810,9 +5760,20 @@ BEGIN
         'held', installation_is_held(),
         'unsafe_settings', ARRAY(SELECT name FROM unnest('{fsync,full_page_writes,autovacuum}'::text[]) AS name
                                  WHERE NOT current_setting(name)::boolean),
-        'expiring_tokens', ARRAY(SELECT name FROM api_tokens
-                                 WHERE kind = 'token' AND revoked_at IS NULL AND last_used_at IS NOT NULL
-                                   AND expires_at BETWEEN moment AND moment + interval '14 days'),
+        -- An administrator may have made only the reader's login read-only.
+        'is_read_only', EXISTS (SELECT FROM pg_settings WHERE name = 'default_transaction_read_only' AND setting = 'on'
+                                                          AND source NOT IN ('user', 'database user', 'client', 'session')),
+        'expiring_tokens', ARRAY(
+            SELECT format('%s (%s) %s at %sZ', name, left(id::text, 8), CASE WHEN expires_at < moment THEN 'ended' ELSE 'ends' END,
+                          to_char(expires_at AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS'))
+            FROM api_tokens AS token
+            WHERE kind = 'token' AND revoked_at IS NULL AND last_used_at IS NOT NULL AND expires_at < moment + interval '14 days'
+              AND NOT EXISTS (SELECT FROM api_tokens AS successor
+                              WHERE successor.kind = 'token' AND successor.name = token.name
+                                AND jsonb_path_query_array(successor.grants, '$[*].tenant') @> jsonb_path_query_array(token.grants, '$[*].tenant')
+                                AND successor.expires_at > token.expires_at AND successor.last_used_at > token.last_used_at)),
+        'refused_recipients', ARRAY(SELECT format('%s of the channel %s: %s', key, name, replace(value, ': ', ', '))
+                                    FROM webhooks, jsonb_each_text(refused_recipients) WHERE types <> '{}'),
         'destinations', ARRAY(
             SELECT to_jsonb(jobs) || jsonb_build_object(
                        'id', id, 'name', name, 'tenant', coalesce(tenant_name, tenant_id::text), 'enabled', enabled,
@@ -4824,6 +5785,7 @@ BEGIN
                        count(*) FILTER (WHERE status = 'Delivering') AS delivering,
                        count(*) FILTER (WHERE status = 'OutcomeUnknown') AS unknown,
                        count(*) FILTER (WHERE status = 'Queued' AND sweep_count >= 3) AS swept_often,
+                       (array_agg(id ORDER BY greatest(created_at, not_before)) FILTER (WHERE status = 'Queued'))[1] AS oldest_queued_job,
                        greatest(0, extract(epoch FROM moment - min(greatest(created_at, not_before))
                                                                FILTER (WHERE status = 'Queued')))::integer AS oldest_queued_seconds
                 FROM export_jobs
@@ -4866,6 +5828,22 @@ END $$;
 CREATE FUNCTION public.is_answered(destination public.destinations) RETURNS boolean
     LANGUAGE sql IMMUTABLE
     RETURN (((destination).rules ? 'answers'::text) OR COALESCE((jsonb_typeof(((destination).contract -> 'acknowledgment'::text)) = 'object'::text), false));
+
+-- True if the record knows every row that a batch should have taken.
+CREATE FUNCTION public.is_made_up_for(batch public.row_batches) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN batch.counts_debts AND (SELECT retired_at IS NULL FROM row_records WHERE id = batch.record_id) AND (
+        batch.built_at IS NOT NULL
+        -- Nobody knows which rows a build would have found after it broke off, unless a later one has asked for the same time.
+        OR EXISTS (SELECT FROM row_batches AS later
+                   WHERE record_id = batch.record_id AND scope_digest = batch.scope_digest AND id > batch.id AND since <= batch.since
+                     AND covers_until >= least(batch.began_at, batch.period_end) AND batch_has_arrived(later))
+           AND NOT EXISTS (SELECT FROM row_records AS known JOIN destination_versions USING (destination_id)
+                           WHERE known.id = batch.record_id AND in_force_since IS NOT NULL AND 'period_start' = ANY (parameters)));
+END $$;
+REVOKE ALL ON FUNCTION is_made_up_for(batch row_batches) FROM PUBLIC;
 
 -- True if this replacement must not be published, because a newer file may have arrived under its name. Policy asks
 -- before the claim, and the publish fence asks again while the job holds the name.
@@ -4916,7 +5894,7 @@ CREATE FUNCTION public.is_still_served(served public.served_versions) RETURNS bo
 -- said nothing about it.
 CREATE FUNCTION public.is_unsent(failed public.export_jobs) RETURNS boolean
     LANGUAGE plpgsql STABLE
-    AS $_$
+    AS $$
 BEGIN
     RETURN failed.status = 'Failed'
        AND failed.failure_reason IN ('BuildFailed', 'AttemptsExhausted', 'NotDelivered')
@@ -4925,15 +5903,21 @@ BEGIN
        AND NOT public.set_has_ended(public.set_of(failed))
        -- A later resend has taken its place.
        AND NOT EXISTS (SELECT FROM public.export_jobs AS later WHERE resends = failed.resends AND public.follows_resend(later, failed))
-       AND NOT EXISTS (
-           SELECT FROM public.export_jobs AS job
-           WHERE job.tenant_id = failed.tenant_id AND job.delivery_key = failed.delivery_key
-             AND (job.created_at > failed.created_at
-                  OR job.status IN ('Completed', 'OutcomeUnknown')
-                  OR public.may_have_arrived(job)
-                  OR EXISTS (SELECT FROM public.export_attempt_events AS event
-                             WHERE event.job_id = job.id AND event.detail @? '$.acknowledgments[*].says')));
-END $_$;
+       AND NOT EXISTS (SELECT FROM public.export_jobs
+                       WHERE tenant_id = failed.tenant_id AND delivery_key = failed.delivery_key AND created_at > failed.created_at)
+       AND public.arrival_of_delivery(failed.tenant_id, failed.delivery_key) = 'never';
+END $$;
+
+-- True if no build may take an owed row. A held or late row is free once its values have changed.
+CREATE FUNCTION public.is_withheld(debt public.row_debts, offered bigint) RETURNS boolean
+    LANGUAGE sql IMMUTABLE
+    RETURN (((debt).why = 'unsure'::text) OR (((debt).why = ANY (ARRAY['held'::text, 'late'::text])) AND ((debt).digest = offered)));
+REVOKE ALL ON FUNCTION is_withheld(debt row_debts, offered bigint) FROM PUBLIC;
+
+-- Everyone who may have seen this token, or one with which it was obtained, when it was issued.
+CREATE FUNCTION public.issuers_of(token public.api_tokens) RETURNS text[]
+    LANGUAGE sql IMMUTABLE
+    RETURN COALESCE((token).issuers, ARRAY[(token).created_by]);
 
 -- The job that a queued one waits for, where order is kept.
 CREATE FUNCTION public.job_ahead(job public.export_jobs) RETURNS uuid
@@ -4983,10 +5967,11 @@ BEGIN
             'not_after', CASE WHEN job.replaces_job_id IS NULL OR job.standing_order_id IS NOT NULL THEN key.not_after END,
             'deadline', key.deadline,
             'deadline_missed', key.deadline_missed,
+            'is_asked_to_wait', destination.asked_wait_until > clock_timestamp(),
             'rows', job.row_count,
             'upload', public.describe_upload(key.upload_id),
-            'keeping', destination.rules -> 'keeping',
-            'keyed', CASE WHEN destination.rules ? 'rows' THEN public.row_conditions(job, destination.rules -> 'rows') END,
+            'keeping', coalesce((destination.rules -> 'keeping') || key.carried_rules, destination.rules -> 'keeping', key.carried_rules),
+            'keyed', public.row_conditions(job, destination.rules),
             'small', (SELECT to_jsonb(small) FROM public.small_exports AS small WHERE job_id = job.id AND version = job.version),
             'serial', turn.serial,
             'released_by', turn.released_by,
@@ -4997,7 +5982,7 @@ BEGIN
                                       AND status NOT IN ('Queued', 'Running', 'Delivering')),
                 'ahead', (SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'status', status)
                           FROM public.export_jobs WHERE job.status = 'Queued' AND id = public.job_ahead(job))) END)
-            || public.kept_file_conditions(job))
+            || public.kept_file_conditions(job)) || public.name_wait_conditions(job)
         FROM public.deliveries AS key
         JOIN public.destinations AS destination ON destination.id = job.destination_id
         LEFT JOIN public.turns AS turn ON turn.original_job_id = coalesce(job.member_of, key.original_job_id)
@@ -5094,6 +6079,9 @@ DECLARE
     whole record;
     named record;
     pending_groups bigint;
+    counted record;
+    unnamed_pending bigint;
+    is_unexplained boolean;
     has_grown boolean;
 BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
@@ -5103,6 +6091,9 @@ BEGIN
            coalesce(bool_or((part).named_rows > (part).refusals
                             AND EXISTS (SELECT FROM public.answer_rows WHERE part_id = (part).id AND result = 'accepted')), false) AS accepts_rows,
            coalesce(bool_or((part).file_result = 'partly_accepted'), false) AS is_partly,
+           -- "Partly" is also said while some rows are not decided. A later acceptance of the file ends that.
+           max(CASE WHEN (part).counted_pending > 0 OR EXISTS (SELECT FROM public.answer_rows WHERE part_id = (part).id AND result = 'received')
+                    THEN listed_at ELSE 'infinity' END) FILTER (WHERE (part).file_result = 'partly_accepted') AS partly_until,
            coalesce(bool_or((part).file_result IN ('accepted', 'partly_accepted')
                             OR (accepts_unnamed_rows AND (part).file_result IS NULL)), false) AS accepts_the_rest,
            coalesce(bool_or(accepts_unnamed_rows AND (part).file_result IS NULL
@@ -5115,6 +6106,14 @@ BEGIN
     INTO now.refused_rows, now.pending_rows, now.refused_groups, pending_groups, now.disputed_rows FROM public.row_verdicts(of_job);
     named := public.count_named_rows(job, whole.parts, (SELECT rules ->> 'query' FROM public.answers WHERE id = whole.answer_id));
 
+    counted := public.counts_of_partner(of_job);
+    counted.refused := greatest(counted.refused, now.refused_rows);
+    unnamed_pending := greatest(least(counted.pending, job.row_count - counted.refused - greatest(counted.accepted, named.accepted)) - now.pending_rows, 0);
+    now.pending_rows := now.pending_rows + unnamed_pending;
+    now.counts_disagree := whole.refused_at IS NULL AND (
+        (counted.refused > now.refused_rows AND now.refused_groups = 0)
+        OR (whole.accepts_the_rest AND named.own < job.row_count
+            AND least(counted.total, counted.accepted + counted.refused + now.pending_rows) < job.row_count) IS TRUE);
     -- A bank may accept a file at first sight and refuse it later. But a refusal after the rows were decided may be about a
     -- copy of the file, and that of a replacement about its original.
     now.was_accepted := whole.accepted_at IS NOT NULL;
@@ -5122,26 +6121,35 @@ BEGIN
                        AND (whole.is_partly OR whole.accepts_rows OR whole.accepts_unnamed_rows
                             OR (now.was_accepted AND (whole.accepted_at >= whole.refused_at OR job.replaces_job_id IS NOT NULL)));
     -- "Partly" without a named row leaves open which rows are meant. So do a group that is not accepted, and a refused stranger.
-    now.accepts_the_rest := whole.accepts_the_rest AND whole.refused_at IS NULL AND now.refused_groups + pending_groups + named.refused_strangers = 0
-                            AND NOT (whole.is_partly AND now.refused_rows + now.pending_rows + named.accepted = 0)
-                            AND NOT (whole.is_partly AND now.refused_rows + now.pending_rows = 0 AND named.accepted < job.row_count);
+    is_unexplained := whole.is_partly AND now.refused_rows + now.pending_rows = 0 AND (whole.accepted_at > whole.partly_until) IS NOT TRUE
+                      AND (named.accepted = 0 OR named.accepted < job.row_count) IS TRUE;
+    now.accepts_the_rest := (whole.accepts_the_rest OR counted.accepted = job.row_count) IS TRUE AND whole.refused_at IS NULL
+                            AND now.refused_groups + pending_groups + unnamed_pending + named.refused_strangers = 0
+                            AND NOT is_unexplained AND NOT now.counts_disagree;
     now.result := CASE
         WHEN now.is_disputed THEN 'partly_accepted'
         WHEN whole.refused_at IS NOT NULL THEN 'refused'
         WHEN named.refused > 0 AND named.refused = job.row_count AND named.accepted + now.disputed_rows = 0 AND NOT whole.is_partly THEN 'refused'
-        WHEN now.refused_rows + now.refused_groups > 0 OR (whole.is_partly AND NOT now.accepts_the_rest) THEN 'partly_accepted'
+        WHEN counted.refused > now.refused_rows AND counted.refused = job.row_count AND coalesce(counted.total, job.row_count) = job.row_count
+             AND coalesce(counted.accepted, 0) = 0 AND NOT whole.accepts_rows AND NOT whole.is_partly THEN 'refused'
+        WHEN now.refused_rows + now.refused_groups > 0 OR now.counts_disagree OR (whole.is_partly AND NOT now.accepts_the_rest AND unnamed_pending = 0) THEN 'partly_accepted'
         WHEN now.pending_rows = 0 AND (now.accepts_the_rest OR (named.accepted > 0 AND named.accepted >= job.row_count)) THEN 'accepted'
         ELSE 'received' END;
     now.accepted_rows := CASE
         WHEN now.result = 'refused' THEN 0
         WHEN now.is_disputed THEN NULL
         WHEN now.accepts_the_rest AND job.row_count IS NOT NULL THEN greatest(job.row_count - now.refused_rows - now.pending_rows, 0)
-        WHEN now.accepts_the_rest OR (named.accepted = 0 AND (now.refused_groups > 0 OR whole.is_partly)) THEN NULL
+        WHEN counted.accepted IS NOT NULL THEN greatest(least(greatest(counted.accepted, named.accepted), job.row_count - counted.refused), 0)
+        WHEN now.accepts_the_rest OR (named.accepted = 0 AND (now.refused_groups > 0 OR whole.is_partly OR now.counts_disagree)) THEN NULL
         ELSE greatest(least(named.accepted, job.row_count - named.refused), 0) END;
 
+    now.counts_disagree := now.counts_disagree AND now.result <> 'refused';
+    now.shows_no_acceptance := now.result = 'partly_accepted' AND counted.refused + now.refused_groups > 0 AND coalesce(now.accepted_rows, 0) = 0
+                               AND NOT (now.is_disputed OR now.accepts_the_rest OR whole.is_partly OR whole.accepts_rows);
     has_grown := earlier.result IS DISTINCT FROM now.result OR now.refused_rows + now.refused_groups > earlier.refused_rows + earlier.refused_groups
-                 OR now.is_disputed > earlier.is_disputed OR now.disputed_rows > earlier.disputed_rows;
-    IF NOT has_grown AND (earlier.accepted_rows, earlier.pending_rows) IS NOT DISTINCT FROM (now.accepted_rows, now.pending_rows) THEN
+                 OR now.is_disputed > earlier.is_disputed OR now.disputed_rows > earlier.disputed_rows OR now.counts_disagree > earlier.counts_disagree;
+    IF NOT has_grown AND (earlier.accepted_rows, earlier.pending_rows, earlier.accepts_the_rest, earlier.counts_disagree, earlier.shows_no_acceptance)
+       IS NOT DISTINCT FROM (now.accepted_rows, now.pending_rows, now.accepts_the_rest, now.counts_disagree, now.shows_no_acceptance) THEN
         RETURN;
     ELSIF now.disputed_rows > earlier.disputed_rows THEN
         PERFORM public.withdraw_releases(job);
@@ -5150,7 +6158,7 @@ BEGIN
     INSERT INTO public.job_answers
     VALUES (of_job, now.result, job.row_count, now.accepted_rows, now.refused_rows, now.pending_rows, now.refused_groups, now.accepts_the_rest,
             now.is_disputed, now.disputed_rows, now.was_accepted, whole.answer_id, whole.answered_at, CASE WHEN has_grown THEN clock_timestamp() ELSE earlier.raised_at END,
-            earlier.result IS DISTINCT FROM now.result OR earlier.needs_look);
+            earlier.result IS DISTINCT FROM now.result OR earlier.needs_look, now.counts_disagree, now.shows_no_acceptance);
     IF has_grown AND now.result = 'partly_accepted' THEN
         -- Without its state, an open problem is announced again.
         INSERT INTO public.problems (tenant_id, destination_id, delivery_key) VALUES (job.tenant_id, job.destination_id, public.owed_key(job))
@@ -5197,9 +6205,10 @@ END $$;
 REVOKE ALL ON FUNCTION judge_deadlines() FROM PUBLIC;
 GRANT ALL ON FUNCTION judge_deadlines TO waybill_recovery;
 
--- How each row stands, without writing: new, changed, sent, or open (in a file that is not settled).
+-- How each row stands, without writing: new, changed, sent, held, or open (in a file that is not settled).
 CREATE FUNCTION public.judge_rows(of_record integer, keys uuid[], digests bigint[]) RETURNS text[]
-    LANGUAGE plpgsql STABLE
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
 DECLARE
     rule text := (SELECT send FROM public.row_records WHERE id = of_record);
@@ -5207,7 +6216,8 @@ DECLARE
                         WHERE record_id = of_record AND batch.is_open);
 BEGIN
     RETURN ARRAY(
-        SELECT CASE WHEN latest.batch_id IS NULL THEN 'new'
+        SELECT CASE WHEN (SELECT is_withheld(debt, one.digest) FROM row_debts AS debt WHERE key = one.key) THEN 'held'
+                    WHEN latest.batch_id IS NULL THEN 'new'
                     WHEN (unsettled #> ARRAY[latest.batch_id::text, 'is_open'])::boolean THEN 'open'
                     WHEN rule <> 'once' AND latest.digest IS DISTINCT FROM one.digest THEN 'changed'
                     ELSE 'sent' END
@@ -5217,6 +6227,8 @@ BEGIN
                            ORDER BY batch_id DESC LIMIT 1) AS latest ON true
         ORDER BY place);
 END $$;
+REVOKE ALL ON FUNCTION judge_rows(of_record integer, keys uuid[], digests bigint[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION judge_rows TO waybill_api, waybill_worker;
 
 -- Ties stored files to the job that built them, and creates a member for each but the last. After Waits, the job
 -- returns to the queue.
@@ -5244,7 +6256,7 @@ BEGIN
     ELSIF cardinality(stored) <> (SELECT count(*) FROM (SELECT FROM uploads WHERE id = ANY (stored) AND removed_at IS NULL AND bytes IS NOT NULL FOR SHARE) AS whole) THEN
         RAISE EXCEPTION 'a built file is not complete, or no longer kept' USING ERRCODE = 'WB008';
     END IF;
-    second_person := second_person OR EXISTS (SELECT FROM destinations WHERE id = own.destination_id AND rules @> '{"keeping": {"approval": true}}');
+    second_person := second_person OR keeping_rules_of(own) @> '{"approval": true}';
     fixed := second_person OR why IS NOT NULL OR total > 1;
     DELETE FROM kept_files WHERE job_id = named;
     FOR place IN 1..total LOOP
@@ -5287,6 +6299,16 @@ BEGIN
         PERFORM take_turn(NEW);
     END IF;
     RETURN NULL;
+END $$;
+
+-- The rules of a job's destination for keeping and approving files, and any need for an approval that the job has
+-- brought along.
+CREATE FUNCTION public.keeping_rules_of(own public.export_jobs) RETURNS jsonb
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN coalesce((SELECT rules -> 'keeping' FROM public.destinations WHERE id = own.destination_id), '{}')
+        || coalesce((SELECT carried_rules FROM public.deliveries WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key), '{}');
 END $$;
 
 -- What a kept file, a resend and a set add to a job's conditions.
@@ -5337,8 +6359,8 @@ BEGIN
     RETURN own.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
         -- The partner may yet refuse it.
         OR EXISTS (SELECT FROM looks WHERE job_id = own.id AND ended_at IS NULL)
-        OR (SELECT state FROM delivery_state(own.tenant_id, coalesce((SELECT delivery_key FROM export_jobs WHERE id = own.member_of), own.delivery_key)))
-           NOT IN ('delivered', 'nothing_to_send', 'canceled', 'dismissed');
+        OR ((file_state(own.tenant_id, owed_key(own))).state NOT IN ('delivered', 'nothing_to_send', 'canceled', 'dismissed')
+            AND (delivery_state(own.tenant_id, owed_key(own))).state <> 'rows_settled');
 END $$;
 REVOKE ALL ON FUNCTION kept_file_is_needed(kept kept_files) FROM PUBLIC;
 
@@ -5354,6 +6376,16 @@ BEGIN
                    OR (SELECT delivery_forgotten FROM public.export_jobs WHERE id = job.member_of)));
 END $$;
 
+-- True if one of these rows is on record or owed.
+CREATE FUNCTION public.knows_any_row(keys uuid[]) RETURNS boolean
+    LANGUAGE sql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    SELECT EXISTS (SELECT FROM row_entries WHERE key = ANY (keys) AND is_current) OR EXISTS (SELECT FROM row_debts WHERE key = ANY (keys))
+$$;
+REVOKE ALL ON FUNCTION knows_any_row(keys uuid[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION knows_any_row TO waybill_api, waybill_worker;
+
 -- The sentence with which evidence against a job's outcome was last announced.
 CREATE FUNCTION public.latest_contradiction(job uuid) RETURNS text
     LANGUAGE sql STABLE SECURITY DEFINER
@@ -5362,7 +6394,21 @@ CREATE FUNCTION public.latest_contradiction(job uuid) RETURNS text
     SELECT detail ->> 'why' FROM events WHERE job_id = job AND type = 'job.contradicted' ORDER BY id DESC LIMIT 1
 $$;
 REVOKE ALL ON FUNCTION latest_contradiction(job uuid) FROM PUBLIC;
-GRANT ALL ON FUNCTION latest_contradiction TO waybill_recovery;
+GRANT ALL ON FUNCTION latest_contradiction TO waybill_api, waybill_recovery;
+
+-- The first owed rows of a destination, beginning with those that need a person. Rows whose keys are not stored are
+-- counted by file.
+CREATE FUNCTION public.list_owed_rows(destination uuid, most integer) RETURNS jsonb
+    LANGUAGE sql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    SELECT coalesce(jsonb_agg(jsonb_build_object('query', query, 'why', why, 'key', words, 'cause', cause, 'rows', count, 'delivery_key', (
+               SELECT delivery_key FROM row_batches JOIN export_jobs ON export_jobs.id = job_id WHERE row_batches.id = batch))), '[]')
+    FROM (SELECT query, batch, why, words, cause, count(*) FROM owed_at(destination) GROUP BY query, batch, why, words, cause
+          ORDER BY why IN ('due', 'on_its_way'), batch, length(words::text), words LIMIT most) AS listed
+$$;
+REVOKE ALL ON FUNCTION list_owed_rows(destination uuid, most integer) FROM PUBLIC;
+GRANT ALL ON FUNCTION list_owed_rows TO waybill_api;
 
 -- Lets one host at a time change incidents, until its transaction ends.
 CREATE FUNCTION public.lock_incidents() RETURNS void
@@ -5371,6 +6417,35 @@ CREATE FUNCTION public.lock_incidents() RETURNS void
     SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('waybill incidents', 0))
 $$;
 REVOKE ALL ON FUNCTION lock_incidents() FROM PUBLIC;
+
+-- How each of these rows stands, in their order.
+CREATE FUNCTION public.look_up_rows(keys uuid[]) RETURNS jsonb
+    LANGUAGE sql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    SELECT jsonb_agg(jsonb_build_object(
+               'standing', CASE WHEN debt.why = 'unsure' THEN 'in_doubt' WHEN debt.why IS NOT NULL THEN 'owed' ELSE coalesce(standing, 'not_on_record') END,
+               'job', job, 'delivery_key', (SELECT owed_key(one) FROM export_jobs AS one WHERE id = job),
+               'verdict', (SELECT (verdict_of_row(job, keys[place])).result FROM job_answers WHERE job_id = job)) ORDER BY place)
+    FROM standing_of_rows(keys) LEFT JOIN LATERAL (SELECT why FROM row_debts WHERE key = keys[place] AND carried_by IS NULL LIMIT 1) AS debt ON true
+$$;
+REVOKE ALL ON FUNCTION look_up_rows(keys uuid[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION look_up_rows TO waybill_api;
+
+-- Lets late and held rows go into the next file, whose query then reaches back as far as the balance did.
+CREATE FUNCTION public.make_due(keys uuid[]) RETURNS void
+    LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
+    AS $$
+BEGIN
+    UPDATE row_batches AS origin SET since = least(origin.since, found.horizon)
+    FROM (SELECT batch_id, min((SELECT min(horizon) FROM row_batches WHERE id IN (batch_id, seen_by))) AS horizon
+          FROM (SELECT DISTINCT batch_id, seen_by FROM row_debts WHERE key = ANY (keys) AND why IN ('late', 'unsure')) AS debt GROUP BY batch_id) AS found
+    WHERE origin.id = found.batch_id;
+    UPDATE row_debts SET why = 'due', is_missing = false, seen_by = (SELECT max(id) FROM row_batches)
+    WHERE key = ANY (keys) AND why IN ('late', 'unsure', 'held');
+END $$;
+REVOKE ALL ON FUNCTION make_due(keys uuid[]) FROM PUBLIC;
 
 -- Ties each expected file that is coming or missing to the job that has been created for it.
 CREATE FUNCTION public.match_expected_files() RETURNS void
@@ -5405,19 +6480,12 @@ END $$;
 REVOKE ALL ON FUNCTION match_expected_files() FROM PUBLIC;
 GRANT ALL ON FUNCTION match_expected_files TO waybill_recovery;
 
--- True if the partner may have this job's file: it passed the publish fence, somebody took its temporary file, or a
--- restore hides its history. Files and answers are weighed against these attempts, and no others.
+-- True if this very job may have published. Files and answers are weighed against these jobs, and no others.
 CREATE FUNCTION public.may_have_arrived(job public.export_jobs) RETURNS boolean
     LANGUAGE plpgsql STABLE
     AS $$
 BEGIN
-    RETURN job.publish_intended_at IS NOT NULL
-        OR job.purged_at IS NOT NULL
-        OR EXISTS (SELECT FROM public.export_attempt_events AS event
-                   WHERE event.job_id = job.id AND event.attempt_id = job.attempt_id
-                     AND (event.detail @> '{"conclusion": "temporary_taken"}'
-                          OR event.detail @> '{"proof": {"code": "temporary_taken"}}'))
-        OR NOT public.history_is_known(job.id, job.known_system, job.known_timeline, true);
+    RETURN coalesce((public.arrival_of(job)).reason IN ('fence', 'purged', 'temporary_taken', 'history_lost'), false);
 END $$;
 
 -- True during a hold, and after it until a host has served the destination. A schedule or counter that appears then may
@@ -5437,6 +6505,11 @@ DECLARE
 BEGIN
     RETURN coalesce(coalesce(batch.built_at, batch.began_at) < before, false) AND NOT installation_is_held()
        AND NOT (standing_of_batch(batch)).is_open
+       -- The query reaches back for owed rows, and would meet the forgotten ones.
+       AND NOT EXISTS (SELECT FROM row_batches AS origin
+                       WHERE record_id = batch.record_id AND has_debts AND since < before + (statement_timestamp() - before) / 2
+                         AND EXISTS (SELECT FROM debts_in(batch.record_id) WHERE batch_id = origin.id OFFSET 0))
+       AND isempty(returning_rows(batch))
        -- A file may have left long after it was built.
        AND NOT EXISTS (SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at >= before)
        -- Only the entries can show that a kept file has become too old to be sent again.
@@ -5479,6 +6552,19 @@ BEGIN
                   ELSE public.is_still_served(other) OR process.stopped_at > statement_timestamp() - interval '30 seconds'
                        OR (occasion = 'reconnected' AND process.stopped_at IS NULL) END);
 END $$;
+
+-- Stores the keys of owed rows that a balance has found.
+CREATE FUNCTION public.name_debts(named bigint, names jsonb) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    UPDATE row_debts SET words = ARRAY(SELECT jsonb_array_elements_text(names -> key::text))
+    WHERE key = ANY (ARRAY(SELECT jsonb_object_keys(names)::uuid)) AND words IS NULL;
+END $$;
+REVOKE ALL ON FUNCTION name_debts(named bigint, names jsonb) FROM PUBLIC;
+GRANT ALL ON FUNCTION name_debts TO waybill_worker;
 
 -- True while a job of the key that holds this name is not settled.
 CREATE FUNCTION public.name_is_busy(held public.final_names) RETURNS boolean
@@ -5524,8 +6610,7 @@ CREATE FUNCTION public.needs_second_person(kept public.kept_files) RETURNS boole
     AS $$
 BEGIN
     RETURN kept.needs_second_person OR EXISTS (
-        SELECT FROM public.export_jobs AS job JOIN public.destinations ON destinations.id = job.destination_id
-        WHERE job.id = kept.job_id AND rules @> '{"keeping": {"approval": true}}');
+        SELECT FROM public.export_jobs AS job WHERE job.id = kept.job_id AND public.keeping_rules_of(job) @> '{"approval": true}');
 END $$;
 
 -- The latest job of a newer delivery under the same file name as this job's, if its file may have arrived or is on its
@@ -5606,6 +6691,46 @@ BEGIN
     END IF;
 END $$;
 
+-- Records the rows on which the builder fails. With leaves_out, the batch goes on without them. False if the batch
+-- takes no more.
+CREATE FUNCTION public.note_bad_rows(named bigint, bad jsonb, leaves_out boolean) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    own row_batches;
+    one record;
+    entry row_entries;
+BEGIN
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    SELECT * INTO own FROM row_batches WHERE id = named AND is_open AND built_at IS NULL AND counts_debts;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    FOR one IN SELECT * FROM jsonb_to_recordset(bad) AS listed (key uuid, words text[], cause text) LOOP
+        SELECT * INTO STRICT entry FROM entries_of_row(one.key) WHERE batch_id = named;
+        PERFORM add_debts(own, ARRAY[entry.key], ARRAY[entry.digest], 'bad');
+        UPDATE row_debts SET why = 'bad', words = one.words, cause = one.cause, carried_by = NULL, position = NULL,
+                             owed_by = CASE WHEN leaves_out THEN owed_by ELSE owed_by + span_of(own) END
+        WHERE key = one.key;
+        -- A bad row is the problem of a file, also if a balance has found it first.
+        WITH moved AS (
+            UPDATE row_debts AS debt SET owed_by = owed_by + span_of(own), batch_id = (
+                SELECT min(id) FROM row_batches WHERE record_id = own.record_id AND id > debt.batch_id AND kind = 'file' AND (id = named OR owed_by @> id))
+            WHERE key = one.key AND batch_id < named AND (SELECT job_id IS NULL FROM row_batches WHERE id = debt.batch_id) RETURNING batch_id)
+        UPDATE row_batches SET has_debts = true WHERE id = (TABLE moved);
+        CONTINUE WHEN NOT leaves_out;
+        DELETE FROM row_entries WHERE key = one.key AND is_current AND batch_id + 0 = named;
+        DELETE FROM row_amounts WHERE batch_id = named AND position = entry.position;
+        PERFORM choose_current(ARRAY[one.key]);
+    END LOOP;
+    UPDATE row_batches SET rows_taken = rows_taken - jsonb_array_length(bad), rows_left = rows_left + jsonb_array_length(bad)
+    WHERE id = named AND leaves_out;
+    RETURN true;
+END $$;
+REVOKE ALL ON FUNCTION note_bad_rows(named bigint, bad jsonb, leaves_out boolean) FROM PUBLIC;
+GRANT ALL ON FUNCTION note_bad_rows TO waybill_worker;
+
 -- Records what a job's builder was given, and returns the latest earlier delivery with the same content that has left
 -- or still can.
 CREATE FUNCTION public.note_content(named uuid, attempt uuid, content bytea) RETURNS TABLE(earlier_job uuid, earlier_key text)
@@ -5633,14 +6758,27 @@ END $$;
 REVOKE ALL ON FUNCTION note_content(named uuid, attempt uuid, content bytea) FROM PUBLIC;
 GRANT ALL ON FUNCTION note_content TO waybill_worker;
 
--- Sets row_batches.returned_at.
-CREATE FUNCTION public.note_returned_rows() RETURNS trigger
-    LANGUAGE plpgsql
+-- Records that the builder has reported fewer rows than it got. The file leaves, and then needs a person.
+CREATE FUNCTION public.note_dropped_rows(named bigint, dropped integer) RETURNS void
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
-BEGIN
-    NEW.returned_at := clock_timestamp();
-    RETURN NEW;
-END $$;
+    UPDATE row_batches SET rows_dropped = dropped, has_debts = true WHERE id = named AND counts_debts AND built_at IS NULL
+$$;
+REVOKE ALL ON FUNCTION note_dropped_rows(named bigint, dropped integer) FROM PUBLIC;
+GRANT ALL ON FUNCTION note_dropped_rows TO waybill_worker;
+
+-- Replaces the notes about a destination's sources.
+CREATE FUNCTION public.note_sources(destination uuid, notes jsonb) RETURNS void
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    DELETE FROM source_notes WHERE destination_id = destination AND NOT notes ? kind;
+    INSERT INTO source_notes SELECT destination, key, value FROM jsonb_each_text(notes)
+    ON CONFLICT (destination_id, kind) DO UPDATE SET note = excluded.note;
+$$;
+REVOKE ALL ON FUNCTION note_sources(destination uuid, notes jsonb) FROM PUBLIC;
+GRANT ALL ON FUNCTION note_sources TO waybill_worker;
 
 -- Gives committed events their positions, and answers with the highest.
 CREATE FUNCTION public.number_events(most integer) RETURNS bigint
@@ -5769,7 +6907,7 @@ DECLARE
 BEGIN
     -- Neither a deadline that passes nor the end of the rest of a set brings back what a person has dismissed.
     IF (NEW.type = 'job.deadline_missed' OR own.rejection ->> 'code' = 'set_incomplete')
-       AND (SELECT state FROM delivery_state(NEW.tenant_id, owed_key(own))) IN ('dismissed', 'delivered') THEN
+       AND (SELECT state FROM file_state(NEW.tenant_id, owed_key(own))) IN ('dismissed', 'delivered') THEN
         RETURN NULL;
     END IF;
     -- The update locks the row, so that the problem is not closed for the state that the delivery had before.
@@ -5778,10 +6916,97 @@ BEGIN
     RETURN NULL;
 END $$;
 
+-- Checks where the rows of a batch come from, before it is offered any. Behind: the source may have older versions than
+-- an earlier file.
+CREATE FUNCTION public.open_rows(named bigint, source text, spelling text, complete_until timestamp with time zone, is_behind boolean) RETURNS text
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    known row_records;
+BEGIN
+    SELECT * INTO known FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
+    IF known.key_type IS DISTINCT FROM spelling OR NOT source = ANY (known.sources) THEN
+        IF known.sources = '{}' OR known.send = 'all' OR (source = ANY (known.sources) AND known.key_type IS NULL)
+           OR (NOT has_sent_rows(known.id) AND (source = ANY (known.sources) OR former_record(known, source) IS NULL)) THEN
+            UPDATE row_records SET sources = ARRAY[source], key_type = spelling WHERE id = known.id;
+        ELSE
+            UPDATE row_records SET question = CASE WHEN source = ANY (sources) THEN 'other_key_type' ELSE 'other_source' END,
+                                   question_about = CASE WHEN source = ANY (sources) THEN spelling ELSE source END
+            WHERE id = known.id;
+            RETURN 'Waits';
+        END IF;
+    END IF;
+    IF is_behind AND own.send = 'changes' AND complete_until < (
+           SELECT coalesce(source_time, began_at) FROM row_batches WHERE record_id = known.id AND rows_taken > 0 AND kind = 'file' ORDER BY id DESC LIMIT 1) THEN
+        RETURN 'Behind';
+    END IF;
+    UPDATE row_batches SET source_time = complete_until, covers_until = CASE WHEN covers_until > complete_until THEN complete_until ELSE covers_until END
+    WHERE id = named;
+    RETURN 'Open';
+END $$;
+REVOKE ALL ON FUNCTION open_rows(named bigint, source text, spelling text, complete_until timestamp with time zone, is_behind boolean) FROM PUBLIC;
+GRANT ALL ON FUNCTION open_rows TO waybill_worker;
+
+-- Records that a batch owes rows that it had taken, because they did not arrive or were released.
+CREATE FUNCTION public.owe_again(batch public.row_batches, keys uuid[], digests bigint[]) RETURNS void
+    LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
+    AS $$
+DECLARE
+    span int8multirange := span_of(batch);
+BEGIN
+    UPDATE row_debts SET owed_by = owed_by + span, batch_id = least(batch_id, batch.id), why = CASE WHEN batch.holds_returned THEN 'held' ELSE why END
+    WHERE key = ANY (keys);
+    UPDATE row_batches SET has_debts = true WHERE id = batch.id AND FOUND;
+    PERFORM add_debts(batch, keys, digests, CASE WHEN batch.holds_returned THEN 'held' ELSE 'due' END);
+END $$;
+REVOKE ALL ON FUNCTION owe_again(batch row_batches, keys uuid[], digests bigint[]) FROM PUBLIC;
+
+-- The rows that a destination owes, each with the batch that found it.
+CREATE FUNCTION public.owed_at(destination uuid) RETURNS TABLE(query text, batch bigint, why text, words text[], cause text)
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT known.query, owed.* FROM public.row_records AS known, LATERAL (
+        SELECT batch_id, CASE WHEN carried_by IN (SELECT id FROM public.row_batches AS one WHERE record_id = known.id AND is_open AND isempty(public.returning_rows(one)))
+                              THEN 'on_its_way' WHEN is_missing THEN 'missing' ELSE why END,
+               words, CASE why WHEN 'bad' THEN cause END
+        FROM public.debts_in(known.id)
+        UNION ALL
+        SELECT one.id, 'due', NULL, NULL FROM public.row_batches AS one, public.returning_rows(one) AS positions, LATERAL (
+            SELECT FROM public.row_entries AS entry WHERE NOT isempty(positions) AND batch_id = one.id AND is_current AND position <@ positions
+              AND (SELECT true FROM public.row_debts WHERE key = entry.key) IS NULL OFFSET 0) AS returned
+        WHERE record_id = known.id AND (is_open OR held <> applied)) AS owed
+    WHERE destination_id = destination AND retired_at IS NULL
+$$;
+REVOKE ALL ON FUNCTION owed_at(destination uuid) FROM PUBLIC;
+
 -- The key under which people see the delivery of a job. For a member, it is the key of its set.
 CREATE FUNCTION public.owed_key(job public.export_jobs) RETURNS text
     LANGUAGE sql STABLE
     RETURN COALESCE((SELECT export_jobs.delivery_key FROM public.export_jobs WHERE (export_jobs.id = (owed_key.job).member_of)), (job).delivery_key);
+
+-- How many rows a job's delivery owes, by the reason.
+CREATE FUNCTION public.owed_rows_of(own public.export_jobs) RETURNS jsonb
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    batches row_batches[] := ARRAY(SELECT one FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS one);
+BEGIN
+    RETURN jsonb_build_object(
+        'state', (delivery_state(own.tenant_id, owed_key(own))).state,
+        'dropped', (SELECT coalesce(sum(rows_dropped), 0) FROM unnest(batches)),
+        'has_counted', EXISTS (SELECT FROM unnest(batches) AS batch JOIN row_records AS known ON known.id = batch.record_id
+                               WHERE counts_debts AND rows_taken > 0 AND retired_at IS NULL),
+        'is_known', (SELECT coalesce(bool_or(built_at IS NOT NULL), false) FROM unnest(batches)))
+        || (SELECT jsonb_build_object('counts', coalesce(jsonb_object_agg(why, count), '{}'), 'surplus', coalesce(sum(surplus), 0)) FROM (
+            SELECT why, count(*), count(*) FILTER (WHERE is_surplus) AS surplus FROM (
+                SELECT coalesce(min(why) FILTER (WHERE needs_person), CASE WHEN bool_and(is_carried) THEN 'on_its_way' ELSE 'due' END) AS why,
+                       bool_and(is_surplus) AS is_surplus
+                FROM unnest(batches) AS batch, rows_owed_by(batch) GROUP BY key) AS owed GROUP BY why) AS counted);
+END $$;
+REVOKE ALL ON FUNCTION owed_rows_of(own export_jobs) FROM PUBLIC;
 
 -- Finds or creates the part for a quoted word, or for rows that these jobs have carried. It is tied if exactly one job
 -- fits.
@@ -5828,6 +7053,63 @@ CREATE FUNCTION public.parts_of_job(job uuid) RETURNS TABLE(part public.answer_p
       JOIN public.answers answer ON ((answer.id = one.answer_id)))
    WHERE ((one.job_id = parts_of_job.job) AND (answer.outcome = 'read'::text));
 END;
+
+-- At the first listing of a folder, records the files that cannot be about a delivery of ours, so that they are never
+-- fetched. Returns when the first job that left was created.
+CREATE FUNCTION public.pass_over_old_answers(destination uuid, names text[], sizes bigint[], times bigint[]) RETURNS timestamp with time zone
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    first_job timestamptz := (SELECT created_at FROM export_jobs WHERE destination_id = destination AND delivery_authorized_at IS NOT NULL ORDER BY created_at LIMIT 1);
+BEGIN
+    IF EXISTS (SELECT FROM answer_folders WHERE destination_id = destination AND listed_at IS NULL) AND NOT was_lost_since('-infinity') THEN
+        INSERT INTO answers (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, read_at, outcome,
+                             dismissed_by, dismissed_because, dismissed_at)
+        SELECT gen_random_uuid(), tenant_id, id, file.name, file.bytes, file.modified, clock_timestamp(), clock_timestamp(), 'other_kind',
+               'Waybill', 'It was there before our first file.', clock_timestamp()
+        FROM destinations, unnest(names, sizes, times) AS file (name, bytes, modified)
+        -- A server's clock may be in another zone, and some servers give all files one early date.
+        WHERE id = destination
+          AND (first_job IS NULL OR file.modified BETWEEN extract(epoch FROM date '2010-01-01') AND extract(epoch FROM first_job - interval '1 day'))
+        ON CONFLICT DO NOTHING;
+    END IF;
+    RETURN first_job;
+END $$;
+REVOKE ALL ON FUNCTION pass_over_old_answers(destination uuid, names text[], sizes bigint[], times bigint[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION pass_over_old_answers TO waybill_worker;
+
+-- Pauses a destination whose server has asked us to wait. Afterwards its jobs go one by one for a while, so that the
+-- server can turn away only one of them.
+CREATE FUNCTION public.pause_as_asked(destination uuid, wait interval) RETURNS void
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    UPDATE destinations
+    SET asked_wait_until = greatest(asked_wait_until, statement_timestamp() + wait), paused_until = greatest(asked_wait_until, statement_timestamp() + wait),
+        pause_failures = greatest(pause_failures, 1), paused_at = statement_timestamp(), probe_job_id = NULL, probe_until = NULL,
+        one_session_until = greatest(one_session_until, statement_timestamp() + wait + interval '10 minutes')
+    WHERE id = destination
+$$;
+REVOKE ALL ON FUNCTION pause_as_asked(destination uuid, wait interval) FROM PUBLIC;
+GRANT ALL ON FUNCTION pause_as_asked TO waybill_worker;
+
+-- The batches in which owed rows have arrived. Those debts are over, also before settle_record has removed them.
+CREATE FUNCTION public.paying_batches(of_record integer) RETURNS TABLE(payer bigint, arrived int4multirange)
+    LANGUAGE plpgsql STABLE ROWS 1
+    AS $$
+BEGIN
+    payer := 0;
+    LOOP
+        payer := (SELECT min(carried_by) FROM row_debts WHERE carried_by > payer);
+        EXIT WHEN payer IS NULL;
+        arrived := (SELECT arrived_rows(batch) FROM row_batches AS batch WHERE id = payer AND record_id = of_record);
+        IF NOT isempty(arrived) THEN
+            RETURN NEXT;
+        END IF;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION paying_batches(of_record integer) FROM PUBLIC;
 
 -- Copies the job's destination into a new look.
 CREATE FUNCTION public.place_look() RETURNS trigger
@@ -5903,6 +7185,9 @@ BEGIN
     PERFORM review_row_batch(id, true) FROM row_batches WHERE id = named AND is_open;
     DELETE FROM row_entries WHERE batch_id = named AND position >> 14 = chunk;
     GET DIAGNOSTICS removed = ROW_COUNT;
+    DELETE FROM row_amounts WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
+    UPDATE row_records AS known SET purged_until = greatest(purged_until, batch.began_at)
+    FROM row_batches AS batch WHERE batch.id = named AND known.id = batch.record_id;
     RETURN removed;
 END $$;
 REVOKE ALL ON FUNCTION purge_rows(named bigint, chunk integer, is_dry_run boolean) FROM PUBLIC;
@@ -5922,6 +7207,7 @@ DECLARE
 BEGIN
     removed := '{}';
     IF own.in_force_since IS NOT NULL THEN
+        PERFORM follow_receiver(own, own);
         RETURN;
     END IF;
     UPDATE destination_versions SET in_force_since = NULL
@@ -5931,6 +7217,7 @@ BEGIN
     SET in_force_since = clock_timestamp(), was_edited = was_edited OR is_edit,
         chosen_at = CASE WHEN chosen_at IS NULL OR is_edit THEN clock_timestamp() ELSE chosen_at END
     WHERE destination_id = own.destination_id AND digest = own.digest;
+    PERFORM follow_receiver(own, former);
 
     -- The row in destinations keeps the highest revision, so its trigger does not see the schedules of a lower one.
     PERFORM follow_schedules(own.destination_id, version -> 'schedules');
@@ -5983,8 +7270,22 @@ BEGIN
     RETURN NULL;
 END $$;
 
--- Sets :delivered_until back to before this batch, because rows of it are owed again and every later batch has withheld
--- them.
+-- Opens a problem for each file whose owed rows do not leave by themselves.
+CREATE FUNCTION public.raise_debts(of_record integer) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    INSERT INTO problems (tenant_id, destination_id, delivery_key)
+    SELECT job.tenant_id, job.destination_id, job.delivery_key
+    FROM row_batches AS origin JOIN export_jobs AS job ON job.id = origin.job_id
+    WHERE record_id = of_record AND has_debts AND (rows_dropped > 0 OR (SELECT true FROM rows_owed_by(origin) WHERE needs_person LIMIT 1))
+      -- The conflict would wait for whoever changes that problem, and they may be waiting for the record.
+      AND NOT EXISTS (SELECT FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND closed_at IS NULL)
+    ON CONFLICT DO NOTHING;
+END $$;
+REVOKE ALL ON FUNCTION raise_debts(of_record integer) FROM PUBLIC;
+
+-- Sets :delivered_until back to before a batch that did not arrive, and whose rows do not become debts.
 CREATE FUNCTION public.reach_back_to(batch public.row_batches) RETURNS void
     LANGUAGE plpgsql
     AS $$
@@ -5993,6 +7294,38 @@ BEGIN
     WHERE record_id = batch.record_id AND coalesce(built_at, 'infinity') >= batch.began_at AND covers_until IS NOT NULL;
 END $$;
 REVOKE ALL ON FUNCTION reach_back_to(batch row_batches) FROM PUBLIC;
+
+-- True if a new scope would begin in 1970, where it may meet forgotten rows, and no person has allowed that.
+CREATE FUNCTION public.reaches_behind_purge(known public.row_records, scope bytea) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN known.purged_until IS NOT NULL AND known.send <> 'all' AND scope <> ALL (known.scopes_past_purge) AND delivered_until(known.id, scope) = 'epoch';
+END $$;
+REVOKE ALL ON FUNCTION reaches_behind_purge(known row_records, scope bytea) FROM PUBLIC;
+
+-- The account and folder to which a destination delivers now.
+CREATE FUNCTION public.receiver_in_force(destination uuid) RETURNS text
+    LANGUAGE sql STABLE
+    RETURN (SELECT destination_versions.receiver FROM public.destination_versions WHERE ((destination_versions.destination_id = receiver_in_force.destination) AND (destination_versions.in_force_since IS NOT NULL)));
+REVOKE ALL ON FUNCTION receiver_in_force(destination uuid) FROM PUBLIC;
+
+-- Keeps the result of a destination's balance.
+CREATE FUNCTION public.record_balance(destination uuid, queries text, said text, failed boolean, batches bigint[]) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    -- Whatever the record had forgotten within this reach is an unsure debt now.
+    UPDATE row_records AS known SET checked_since = reached.horizon
+    FROM (SELECT record_id, max(horizon) AS horizon FROM row_batches WHERE id = ANY (batches) AND built_at IS NOT NULL GROUP BY record_id) AS reached
+    WHERE known.id = reached.record_id AND reached.horizon < checked_since AND NOT failed;
+    INSERT INTO row_balances AS last VALUES (destination, clock_timestamp() + interval '1 day', queries, clock_timestamp(), said, failed)
+    ON CONFLICT (destination_id) DO UPDATE
+    SET due_at = CASE WHEN failed THEN last.due_at ELSE excluded.due_at END, ended_at = excluded.ended_at, sentence = said, has_failed = failed;
+END $$;
+REVOKE ALL ON FUNCTION record_balance(destination uuid, queries text, said text, failed boolean, batches bigint[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION record_balance TO waybill_worker;
 
 -- Keeps a final name's earlier users, which the update of its holder overwrites.
 CREATE FUNCTION public.record_final_name_use() RETURNS trigger
@@ -6011,27 +7344,58 @@ CREATE FUNCTION public.record_findings(all_found jsonb) RETURNS void
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
 DECLARE
-    one record;
+    present findings[] := ARRAY(
+        SELECT DISTINCT ON ("check", subject) ("check", subject, finding, advice, NULL)::findings
+        FROM jsonb_to_recordset(all_found) AS one ("check" text, subject text, finding text, advice text));
+    shrunk bigint[];
+    added record;
     joined bigint;
 BEGIN
+    -- Such a host finds less, and would end what a newer one has just recorded.
+    IF caller_is_0_3_0() AND EXISTS (
+        SELECT FROM hosts WHERE 'upkeep' = ANY (roles) AND version !~ '^0\.[123]\.' AND stopped_at IS NULL
+                            AND seen_at > clock_timestamp() - interval '30 seconds') THEN
+        RETURN;
+    END IF;
     PERFORM lock_incidents();
-    DELETE FROM findings AS known
-    WHERE NOT EXISTS (SELECT FROM jsonb_to_recordset(all_found) AS now ("check" text, subject text)
-                      WHERE now."check" = known.check_name AND now.subject = known.subject);
-    FOR one IN SELECT * FROM jsonb_to_recordset(all_found) AS now ("check" text, subject text, finding text, advice text) LOOP
-        UPDATE findings SET finding = one.finding WHERE check_name = one."check" AND subject = one.subject;
-        CONTINUE WHEN FOUND;
+    WITH gone AS (
+        DELETE FROM findings
+        WHERE (check_name, subject) IN (SELECT check_name, subject FROM findings EXCEPT SELECT check_name, subject FROM unnest(present))
+        RETURNING incident_id)
+    SELECT array_agg(DISTINCT incident_id) INTO shrunk FROM gone;
+    UPDATE findings AS known SET finding = changed.finding
+    FROM (SELECT check_name, subject, finding FROM unnest(present) EXCEPT SELECT check_name, subject, finding FROM findings) AS changed
+    WHERE (known.check_name, known.subject) = (changed.check_name, changed.subject);
+    FOR added IN
+        SELECT check_name, jsonb_agg(subject) AS subjects
+        FROM (SELECT check_name, subject FROM unnest(present) EXCEPT SELECT check_name, subject FROM findings) AS unknown
+        GROUP BY check_name
+    LOOP
         -- An incident whose findings are all gone does not lend its age to a new one.
         SELECT id INTO joined FROM incidents
-        WHERE tenant_id IS NULL AND cause = one."check" AND announced IS NULL AND id IN (SELECT incident_id FROM findings);
+        WHERE tenant_id IS NULL AND cause = added.check_name AND announced IS NULL AND id IN (SELECT incident_id FROM findings);
         IF NOT FOUND THEN
-            INSERT INTO incidents (cause, why) VALUES (one."check", one.advice) RETURNING id INTO joined;
+            INSERT INTO incidents (cause, why) SELECT check_name, advice FROM unnest(present) WHERE check_name = added.check_name LIMIT 1
+            RETURNING id INTO joined;
         END IF;
-        INSERT INTO findings VALUES (one."check", one.subject, one.finding, one.advice, joined);
+        INSERT INTO findings SELECT check_name, subject, finding, advice, joined FROM unnest(present) WHERE check_name = added.check_name
+        ON CONFLICT DO NOTHING;
+        -- "Ends tomorrow" that turns into "has ended" is no reason for an all-clear.
+        UPDATE incidents SET successor_id = joined, announced = jsonb_set(announced, '{subjects}', (announced -> 'subjects') || added.subjects)
+        WHERE (id = ANY (shrunk) OR successor_id = ANY (shrunk)) AND cause = added.check_name AND announced IS NOT NULL;
     END LOOP;
 END $$;
 REVOKE ALL ON FUNCTION record_findings(all_found jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION record_findings TO waybill_recovery;
+
+-- The former record that goes on after either answer, because the change is a return to its receiver or source.
+CREATE FUNCTION public.record_returned_to(known public.row_records) RETURNS integer
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN CASE wait_of_record(known) WHEN 'other_receiver' THEN former_record(known, NULL) WHEN 'other_source' THEN former_record(known, known.question_about) END;
+END $$;
+REVOKE ALL ON FUNCTION record_returned_to(known row_records) FROM PUBLIC;
 
 -- Records which version a host serves, and forgets hosts that have ended. False if the destination is not registered.
 CREATE FUNCTION public.record_served_version(own_host text, own_directory text, version jsonb) RETURNS boolean
@@ -6135,18 +7499,26 @@ DECLARE
     released integer;
 BEGIN
     PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
-    INSERT INTO row_batches (record_id, kind, decided_by, reason, send, built_at, is_open)
-    SELECT id, 'release', person, why, send, clock_timestamp(), false FROM row_records WHERE id = of_record RETURNING id INTO release;
-    WITH named AS MATERIALIZED (SELECT DISTINCT holder.key, holder.batch_id FROM unnest(keys) AS one, holders_of_row(one) AS holder),
-    current AS (
-        UPDATE row_entries AS entry SET released_by = release, is_current = false FROM named
-        WHERE entry.key = named.key AND entry.is_current AND entry.batch_id + 0 = named.batch_id),
-    earlier AS (
-        UPDATE row_entries AS entry SET released_by = release FROM named
-        WHERE entry.key = named.key AND NOT entry.is_current AND entry.batch_id + 0 = named.batch_id)
-    SELECT array_agg(DISTINCT batch_id), count(DISTINCT key) INTO holders, released FROM named;
+    INSERT INTO row_batches (record_id, kind, decided_by, reason, send, built_at, is_open, counts_debts)
+    SELECT id, 'release', person, why, send, clock_timestamp(), false, true FROM row_records WHERE id = of_record RETURNING id INTO release;
+    -- A debt whose row has arrived is over. The release begins a new one.
+    DELETE FROM row_debts AS debt USING paying_batches(of_record) WHERE key = ANY (keys) AND carried_by + 0 = payer AND debt.position <@ arrived;
+    PERFORM make_due(keys);
+    PERFORM CASE WHEN withholds_rows(of_record) THEN owe_again(batch, latest.owed, latest.digests) ELSE reach_back_to(batch) END
+    FROM (SELECT batch_id, array_agg(key) AS owed, array_agg(digest) AS digests
+          FROM unnest(keys) AS one, LATERAL (SELECT * FROM holders_of_row(one) ORDER BY batch_id DESC LIMIT 1) AS holder GROUP BY batch_id) AS latest
+    JOIN row_batches AS batch ON batch.id = latest.batch_id;
+    WITH freed AS (
+        UPDATE row_entries AS entry SET released_by = release, is_current = false
+        WHERE ctid = ANY (ARRAY(SELECT found.ctid FROM unnest(keys) AS one, LATERAL (
+                  SELECT ctid FROM row_entries WHERE key = one AND is_current
+                  UNION ALL SELECT ctid FROM row_entries WHERE key = one AND NOT is_current OFFSET 0) AS found))
+          AND released_by IS NULL AND position <@ (SELECT held FROM row_batches WHERE id = entry.batch_id)
+        RETURNING key, batch_id)
+    SELECT array_agg(DISTINCT batch_id), count(DISTINCT key) INTO holders, released FROM freed;
     UPDATE row_batches SET was_passed = true WHERE id = ANY (holders);
-    PERFORM reach_back_to(batch) FROM (SELECT batch FROM row_batches AS batch WHERE id = ANY (holders) ORDER BY began_at LIMIT 1) AS first;
+    -- A build that is under way may have withheld these rows already, and must not call them missing.
+    UPDATE row_debts SET seen_by = release, carried_by = NULL, position = NULL WHERE key = ANY (keys);
     UPDATE row_batches SET rows_taken = released WHERE id = release;
     RETURN released;
 END $$;
@@ -6267,6 +7639,18 @@ END $$;
 REVOKE ALL ON FUNCTION request_answers(tenant uuid, destination uuid) FROM PUBLIC;
 GRANT ALL ON FUNCTION request_answers TO waybill_api;
 
+-- Dismisses an unreadable answer that the caller has found to be the beginning of a later one.
+CREATE FUNCTION public.retire_incomplete_answer(incomplete uuid, whole uuid) RETURNS void
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    SELECT dismiss_answer(earlier.tenant_id, earlier.id, 'Waybill', 'The partner was still writing it, and the whole file has been read since.')
+    FROM answers AS earlier JOIN answers AS later USING (destination_id, name)
+    WHERE earlier.id = incomplete AND earlier.outcome = 'unreadable' AND later.id = whole AND later.outcome <> 'unreadable'
+$$;
+REVOKE ALL ON FUNCTION retire_incomplete_answer(incomplete uuid, whole uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION retire_incomplete_answer TO waybill_worker;
+
 -- Marks and returns the uploads that nothing can need any more.
 CREATE FUNCTION public.retire_uploads(keep interval, with_bucket boolean) RETURNS SETOF public.uploads
     LANGUAGE plpgsql SECURITY DEFINER
@@ -6295,6 +7679,19 @@ END $$;
 REVOKE ALL ON FUNCTION retire_uploads(keep interval, with_bucket boolean) FROM PUBLIC;
 GRANT ALL ON FUNCTION retire_uploads TO waybill_recovery;
 
+-- The positions of a batch that did not arrive, and become debts at the next build. Until then, a replacement can send
+-- the kept file.
+CREATE FUNCTION public.returning_rows(batch public.row_batches) RETURNS int4multirange
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    IF NOT batch.counts_debts OR batch.rows_taken = 0 OR NOT (batch.is_open OR batch.held <> batch.applied) THEN
+        RETURN '{}';
+    END IF;
+    RETURN (batch.applied - (standing_of_batch(batch)).held) * int4multirange(int4range(0, batch.rows_read));
+END $$;
+REVOKE ALL ON FUNCTION returning_rows(batch row_batches) FROM PUBLIC;
+
 -- Writes down how a batch stands. Without may_return it keeps its rows, which a replacement can then still send from
 -- the kept file.
 CREATE FUNCTION public.review_row_batch(named bigint, may_return boolean) RETURNS void
@@ -6309,28 +7706,85 @@ BEGIN
         now.held := now.held + batch.held;
         now.is_open := true;
     END IF;
-    IF batch.rows_taken > 0 AND NOT isempty((batch.held - now.held) * read) THEN
+    IF NOT batch.counts_debts AND batch.rows_taken > 0 AND NOT isempty((batch.held - now.held) * read) THEN
         PERFORM reach_back_to(batch);
     END IF;
     UPDATE row_batches
     SET held = now.held, is_open = now.is_open, covers_until = CASE WHEN built_at IS NOT NULL OR now.is_open THEN covers_until END,
+        rows_dropped = CASE WHEN isempty(now.held) THEN 0 ELSE rows_dropped END,
+        returned_at = CASE WHEN held <@ now.held THEN returned_at ELSE clock_timestamp() END,
         revived_at = CASE WHEN isempty((now.held - held) * read) THEN revived_at ELSE clock_timestamp() END
     WHERE id = named AND (held, is_open) <> (now.held, now.is_open);
 END $$;
 REVOKE ALL ON FUNCTION review_row_batch(named bigint, may_return boolean) FROM PUBLIC;
 
--- What the record of rows adds to a job's conditions.
+-- What the record of rows, and what it rests on, add to a job's conditions.
 CREATE FUNCTION public.row_conditions(job public.export_jobs, rules jsonb) RETURNS jsonb
-    LANGUAGE plpgsql STABLE
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
+DECLARE
+    has_notes boolean := EXISTS (SELECT FROM source_notes WHERE destination_id = job.destination_id);
+    has_one_receiver boolean := rules ? 'rows' OR rules @> '{"keeping": {"approval": true}}';
+    in_force destination_versions;
 BEGIN
+    IF NOT (has_notes OR has_one_receiver) THEN
+        RETURN NULL;
+    END IF;
+    SELECT * INTO in_force FROM destination_versions WHERE destination_id = job.destination_id AND in_force_since IS NOT NULL;
     RETURN jsonb_build_object(
-        'queries', rules -> 'queries',
-        'query_digest', (SELECT query_digest FROM public.destination_versions WHERE destination_id = job.destination_id AND in_force_since IS NOT NULL),
-        'waits', public.why_rows_wait(job.destination_id),
-        'obstacle', CASE WHEN job.status = 'Queued' AND EXISTS (SELECT FROM public.kept_files WHERE job_id = job.id AND is_fixed)
-                         THEN public.obstacle_of_rows_in(job) END);
+        'queries', coalesce(rules #> '{rows,queries}', '{}'),
+        'query_digest', in_force.query_digest,
+        'has_source_notes', has_notes,
+        'misdirected_versions', ARRAY(SELECT digest FROM destination_versions
+                                      WHERE has_one_receiver AND destination_id = job.destination_id AND receiver <> in_force.receiver),
+        'waits', CASE WHEN has_one_receiver THEN why_rows_wait(job.destination_id) END,
+        'obstacle', CASE WHEN job.status = 'Queued' AND EXISTS (SELECT FROM kept_files WHERE job_id = job.id AND is_fixed)
+                         THEN obstacle_of_rows_in(job) END);
 END $$;
+REVOKE ALL ON FUNCTION row_conditions(job export_jobs, rules jsonb) FROM PUBLIC;
+GRANT ALL ON FUNCTION row_conditions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- What the doctor says about rows and sources, apart from the problems of single files.
+CREATE FUNCTION public.row_findings() RETURNS TABLE(kind text, destination uuid, subject text, why text, is_concern boolean)
+    LANGUAGE plpgsql STABLE SECURITY DEFINER ROWS 10
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $_$
+BEGIN
+    RETURN QUERY
+    WITH keyed AS MATERIALIZED (
+        SELECT id, rules, enabled FROM destinations WHERE id IN (SELECT destination_id FROM row_records WHERE retired_at IS NULL AND send <> 'all'))
+    SELECT 'rows_question', id, 'the record of rows', what_has_changed(id), true FROM keyed
+    WHERE enabled AND why_rows_wait(id) NOT IN ('restored', 'earlier_files')
+    UNION ALL
+    SELECT 'rows_missed', destination_id, format('what a balance or release found in the query "%s"', query), NULL, true FROM row_records AS known
+    WHERE retired_at IS NULL AND EXISTS (
+        SELECT FROM row_batches AS origin WHERE record_id = known.id AND has_debts AND job_id IS NULL
+          AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person LIMIT 1))
+    UNION ALL
+    -- Rows that wait for the next file need a person if no such file comes.
+    SELECT CASE WHEN is_stale THEN 'rows_without_job' ELSE 'rows_to_follow' END, waiting.id, format('owed rows of the query "%s"', query), NULL, is_stale
+    FROM (SELECT keyed.id, query, bool_or(NOT EXISTS (
+                     SELECT FROM row_batches AS later
+                     WHERE record_id = known.id AND coalesce(built_at, 'infinity') BETWEEN statement_timestamp() - CASE
+                               WHEN rules @? '$.schedules[0]' THEN interval '35 days' ELSE interval '7 days' END AND statement_timestamp()
+                       AND (later.id = batch.id OR later.kind = 'release' OR (later.kind = 'file' AND scope_digest = batch.scope_digest)))
+                     AND batch.began_at < statement_timestamp() - interval '7 days') AS is_stale
+          FROM keyed JOIN row_records AS known ON destination_id = keyed.id AND retired_at IS NULL
+          JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open)
+          WHERE enabled AND (SELECT true FROM rows_owed_by(batch) WHERE NOT needs_person AND NOT is_carried LIMIT 1) GROUP BY keyed.id, query) AS waiting
+    UNION ALL
+    SELECT 'balance_failed', id, 'the balance', sentence, true FROM keyed JOIN row_balances ON destination_id = id
+    WHERE enabled AND has_failed AND rules -> 'rows' ? 'balance_seconds'
+    UNION ALL
+    SELECT 'no_balance', id, 'its rows are not balanced', NULL, false FROM keyed WHERE enabled AND NOT rules -> 'rows' ? 'balance_seconds'
+    UNION ALL
+    SELECT notes.kind, id, 'its last build', note, notes.kind <> 'source_in_doubt' FROM source_notes AS notes JOIN destinations ON id = destination_id WHERE enabled;
+END $_$;
+REVOKE ALL ON FUNCTION row_findings() FROM PUBLIC;
+GRANT ALL ON FUNCTION row_findings TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 -- The rows and groups of a job that are refused or not decided yet, each with the finding that says so. A refusal
 -- always counts; it is disputed if the row was also accepted, in the answer that first refused it or a later one.
@@ -6387,6 +7841,25 @@ BEGIN
         RETURN QUERY SELECT file.batch_id, file.positions FROM public.row_files AS file WHERE upload_id = upload;
     END IF;
 END $$;
+
+-- The rows that a batch has found, and that are neither delivered nor in its own waiting file. A key may come twice.
+CREATE FUNCTION public.rows_owed_by(batch public.row_batches) RETURNS TABLE(key uuid, why text, needs_person boolean, is_carried boolean, is_surplus boolean)
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT key, CASE WHEN is_missing THEN 'missing' ELSE why END, needs_person,
+           coalesce(carried_by = ANY (ARRAY(SELECT id FROM public.row_batches AS other WHERE record_id = batch.record_id AND is_open AND id <> batch.id
+                                              AND isempty(public.returning_rows(other)))), false),
+           is_surplus AND batch_id = batch.id AND NOT needs_person
+    FROM public.debts_in(batch.record_id)
+    WHERE batch_id <= batch.id AND upper(owed_by) > batch.id AND owed_by @> batch.id
+      -- A new record begins in 1970, so it finds the rows of a retired one again, unless they are missing.
+      AND (is_missing OR (SELECT retired_at IS NULL FROM public.row_records WHERE id = batch.record_id))
+    UNION ALL
+    SELECT key, 'due', false, false, false FROM public.row_entries
+    WHERE batch_id = batch.id AND is_current AND position <@ (SELECT public.returning_rows(batch))
+      AND (SELECT retired_at IS NULL AND NOT isempty(public.returning_rows(batch)) FROM public.row_records WHERE id = batch.record_id)
+$$;
+REVOKE ALL ON FUNCTION rows_owed_by(batch row_batches) FROM PUBLIC;
 
 -- The rows of a delivered file that a delivered file of another delivery has too, with their numbers in both files,
 -- from 1.
@@ -6520,6 +7993,30 @@ CREATE FUNCTION public.sample_of_rows(keys uuid[]) RETURNS TABLE(batch_id bigint
 $$;
 REVOKE ALL ON FUNCTION sample_of_rows(keys uuid[]) FROM PUBLIC;
 
+-- Notes that a batch was offered these rows. The offered version takes over a debt.
+CREATE FUNCTION public.see_debts(own public.row_batches, keys uuid[], digests bigint[]) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    -- This form finds each debt by its index, whatever the planner believes of the table's size.
+    INSERT INTO row_debts AS debt (key, batch_id, owed_by, digest, why, seen_by, carried_by, position)
+    SELECT DISTINCT ON (one.key) one.key, own.id, '{}', one.digest, 'due', own.id, entry.batch_id, entry.position
+    FROM unnest(keys, digests) AS one (key, digest)
+    CROSS JOIN LATERAL (SELECT FROM row_debts WHERE key = one.key AND batch_id <> own.id LIMIT 1) AS owed
+    LEFT JOIN LATERAL (SELECT batch_id, position FROM row_entries
+                       WHERE key = one.key AND is_current AND (own.send = 'once' OR digest = one.digest OR batch_id = own.id) LIMIT 1) AS entry ON true
+    ON CONFLICT (key) DO UPDATE
+    SET seen_by = own.id, is_missing = false, digest = excluded.digest, carried_by = excluded.carried_by, position = excluded.position,
+        why = CASE WHEN own.kind = 'skip' OR is_withheld(debt, excluded.digest) THEN debt.why ELSE 'due' END;
+END $$;
+REVOKE ALL ON FUNCTION see_debts(own row_batches, keys uuid[], digests bigint[]) FROM PUBLIC;
+
+-- False if a batch may lack rows of another just because of its scope, its period or the lag of its source.
+CREATE FUNCTION public.sees_all_of(own public.row_batches, other public.row_batches) RETURNS boolean
+    LANGUAGE sql IMMUTABLE
+    RETURN (((own).scope_digest = (other).scope_digest) AND COALESCE(((own).period_end >= (other).period_end), true) AND COALESCE(((own).source_time >= (other).source_time), true));
+REVOKE ALL ON FUNCTION sees_all_of(own row_batches, other row_batches) FROM PUBLIC;
+
 -- Puts a test message for a channel of mail or chat into the outbox. It returns null if there is no such channel.
 CREATE FUNCTION public.send_test_message(of_channel text) RETURNS uuid
     LANGUAGE plpgsql SECURITY DEFINER
@@ -6616,8 +8113,7 @@ CREATE FUNCTION public.set_has_begun(of_set uuid) RETURNS boolean
 BEGIN
     RETURN EXISTS (SELECT FROM public.export_jobs AS member
                    WHERE member_of = of_set
-                     AND (status IN ('Delivering', 'Completed', 'OutcomeUnknown')
-                          OR (delivery_authorized_at IS NOT NULL AND public.may_have_arrived(member))));
+                     AND (delivery_authorized_at IS NOT NULL OR delivery_forgotten) AND (public.arrival_of(member)).arrival <> 'never');
 END $$;
 
 -- True if a file of the set will never leave, so that the set cannot be completed.
@@ -6655,10 +8151,48 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION settle_answer(of_answer uuid) FROM PUBLIC;
 
+-- Does one short step of turning returned rows into debts, or of removing paid debts. True if the caller must repeat
+-- the call.
+CREATE FUNCTION public.settle_record(of_record integer) RETURNS boolean
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    batch row_batches;
+    paying record;
+BEGIN
+    FOR batch IN SELECT * FROM row_batches WHERE record_id = of_record AND held <> applied LOOP
+        PERFORM apply_row_batch(batch);
+        RETURN true;
+    END LOOP;
+    IF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_record AND has_debts) THEN
+        RETURN false;
+    END IF;
+    FOR paying IN SELECT * FROM paying_batches(of_record) LOOP
+        DELETE FROM row_debts WHERE ctid = ANY (ARRAY(SELECT ctid FROM row_debts WHERE carried_by = paying.payer AND position <@ paying.arrived LIMIT 65536));
+        IF FOUND THEN
+            RETURN true;
+        END IF;
+    END LOOP;
+    UPDATE row_batches AS origin SET has_debts = false
+    WHERE record_id = of_record AND has_debts AND rows_dropped = 0 AND (SELECT true FROM row_debts WHERE batch_id = origin.id LIMIT 1) IS NULL;
+    PERFORM raise_debts(of_record);
+    RETURN false;
+END $$;
+REVOKE ALL ON FUNCTION settle_record(of_record integer) FROM PUBLIC;
+
 -- Orders the results of answers. A higher one overrides a lower one, and no result is the lowest.
 CREATE FUNCTION public.severity(result text) RETURNS integer
     LANGUAGE sql IMMUTABLE
     RETURN COALESCE(array_position('{received,accepted,partly_accepted,refused}'::text[], result), 0);
+
+-- The ids that stand for a batch in owed_by. Those of consecutive batches touch, so a long outage makes one range.
+CREATE FUNCTION public.span_of(batch public.row_batches) RETURNS int8multirange
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN int8multirange(int8range((SELECT coalesce(max(id), 0) FROM row_batches WHERE record_id = batch.record_id AND id < batch.id), batch.id, '(]'));
+END $$;
+REVOKE ALL ON FUNCTION span_of(batch row_batches) FROM PUBLIC;
 
 -- The claims of a job that count against max_attempts: all but those that a host gave back for a reason of its own.
 CREATE FUNCTION public.spent_attempts(job uuid, attempt_count integer) RETURNS integer
@@ -6691,6 +8225,47 @@ BEGIN
     held := arrived + unsettled;
     is_open := NOT isempty(unsettled - arrived);
 END $$;
+
+-- How the latest recorded version of each row stands, and in which job. The standing is null if no file has the row.
+CREATE FUNCTION public.standing_of_rows(keys uuid[]) RETURNS TABLE(place bigint, standing text, digest bigint, built_at timestamp with time zone, job uuid)
+    LANGUAGE plpgsql STABLE
+    SET enable_hashjoin TO 'on'
+    SET work_mem TO '32MB'
+    AS $$
+BEGIN
+    RETURN QUERY
+    WITH found AS MATERIALIZED (
+        SELECT one.place, one.key, entry.* FROM unnest(keys) WITH ORDINALITY AS one (key, place)
+        LEFT JOIN LATERAL (SELECT own.batch_id, own.position, own.digest FROM row_entries AS own WHERE own.key = one.key AND is_current LIMIT 1) AS entry ON true),
+    file AS (
+        SELECT batch.id, batch.built_at, (carrier.job).id AS job, (carrier.job).created_at, coalesce(carrier.positions, '{[0,)}') AS positions,
+               answers.refused_rows > 0 AS has_refusals, CASE
+                   WHEN batch.kind = 'skip' THEN CASE WHEN batch.built_at IS NULL THEN 'owed' ELSE 'written_off' END
+                   WHEN fate = 'pending' THEN 'on_its_way'
+                   WHEN fate = 'in_doubt' OR answers.is_disputed THEN 'in_doubt'
+                   WHEN fate IS DISTINCT FROM 'arrived' THEN 'owed'
+                   WHEN answers.result = 'refused' THEN 'refused'
+                   WHEN EXISTS (SELECT FROM events WHERE job_id = (carrier.job).id AND type = 'job.contradicted' AND detail ->> 'status' = 'Completed')
+                       THEN 'in_doubt'
+                   ELSE 'delivered' END AS standing
+        FROM row_batches AS batch
+        LEFT JOIN LATERAL (SELECT one.*, fate_of_rows(one.job) AS fate FROM carriers_of(batch) AS one OFFSET 0) AS carrier ON true
+        LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (carrier.job).id LIMIT 1) AS answers ON true
+        WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM found))),
+    -- Of several files with the same row, the one that got furthest counts.
+    part AS MATERIALIZED (
+        SELECT file.*, positions - coalesce(range_agg(positions) OVER (
+                   PARTITION BY id ORDER BY array_position('{delivered,refused,in_doubt,on_its_way}', file.standing), created_at
+                   ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), '{}') AS own_positions
+        FROM file)
+    SELECT found.place,
+           CASE WHEN has_refusals AND EXISTS (SELECT FROM findings_about(found.key) WHERE result = 'refused' OFFSET 0)
+                     AND (verdict_of_row(part.job, found.key)).result = 'refused' THEN 'refused'
+                WHEN found.batch_id IS NOT NULL THEN coalesce(part.standing, 'owed') END,
+           found.digest, part.built_at, part.job
+    FROM found LEFT JOIN part ON part.id = found.batch_id AND found.position <@ own_positions;
+END $$;
+REVOKE ALL ON FUNCTION standing_of_rows(keys uuid[]) FROM PUBLIC;
 
 -- True if the destination's standing order is from before a restore or failover. It replaces nothing until a person
 -- gives it again.
@@ -6828,6 +8403,40 @@ END $$;
 REVOKE ALL ON FUNCTION state_last_serial(destination uuid, stated bigint, keep uuid[], renumber uuid[], of_day date, started_again boolean) FROM PUBLIC;
 GRANT ALL ON FUNCTION state_last_serial TO waybill_api;
 
+-- How a delivery stands, given how its file stands and which of its rows are owed.
+CREATE FUNCTION public.state_with_rows(tenant uuid, of_key text, of_file text, shown uuid) RETURNS text
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    batch row_batches;
+    has_failed boolean := of_file IN ('failed', 'rejected');
+    owes boolean := false;
+BEGIN
+    IF NOT (has_failed OR of_file IN ('delivered', 'nothing_to_send', 'canceled', 'dismissed')
+            OR (of_file = 'contradicted' AND was_released_whole(shown))) THEN
+        RETURN of_file;
+    END IF;
+    FOR batch IN SELECT * FROM batches_of_delivery(tenant, of_key) LOOP
+        IF NOT has_failed AND (batch.rows_dropped > 0 OR EXISTS (SELECT FROM rows_owed_by(batch) WHERE needs_person)) THEN
+            RETURN 'rows_owed';
+        END IF;
+        owes := owes OR EXISTS (SELECT FROM rows_owed_by(batch));
+    END LOOP;
+    IF owes THEN
+        RETURN CASE WHEN has_failed THEN of_file ELSE 'rows_to_follow' END;
+    ELSIF of_file = 'contradicted' THEN
+        RETURN 'rows_settled';
+    ELSIF NOT has_failed OR batch.id IS NULL THEN
+        RETURN of_file;
+    END IF;
+    -- A partner may wait for the file itself: for its number, for the rest of its set, or for an empty one.
+    RETURN CASE WHEN (SELECT bool_and(is_made_up_for(one)) AND bool_or(rows_taken > 0 OR built_at IS NULL) FROM batches_of_delivery(tenant, of_key) AS one)
+                     AND NOT EXISTS (SELECT FROM export_jobs AS job WHERE tenant_id = tenant AND delivery_key = of_key
+                                       AND (fate_of_rows(job) <> 'returned' OR set_has_begun(id) OR id = turn_holder(destination_id)))
+                THEN 'rows_settled' ELSE of_file END;
+END $$;
+REVOKE ALL ON FUNCTION state_with_rows(tenant uuid, of_key text, of_file text, shown uuid) FROM PUBLIC;
+
 -- A job that asked the same query with the same scope after this batch had returned its rows, and delivered all that
 -- were due.
 CREATE FUNCTION public.successor_of_batch(batch public.row_batches) RETURNS uuid
@@ -6847,6 +8456,34 @@ BEGIN
             LIMIT 1);
 END $$;
 REVOKE ALL ON FUNCTION successor_of_batch(batch row_batches) FROM PUBLIC;
+
+-- The exact sums of the rows in these jobs' files, and of those that the partner has accepted and refused.
+CREATE FUNCTION public.sums_of(senders public.export_jobs[]) RETURNS jsonb
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN (
+        SELECT coalesce(jsonb_agg(total ORDER BY query, currency), '[]') FROM (
+            SELECT query, currency, count(*) AS rows, sum(amount)::text AS sent,
+                   (sum(amount) FILTER (WHERE verdict = 'accepted'))::text AS accepted, (sum(amount) FILTER (WHERE verdict = 'refused'))::text AS refused
+            FROM (SELECT DISTINCT ON (own.batch_id, own.position) known.query, own.currency, own.amount, CASE
+                      WHEN answers.job_id IS NULL THEN NULL
+                      WHEN answers.result = 'refused' OR answers.is_disputed THEN 'refused'
+                      -- This is verdict_of_row, without reading the job's answers again for each row.
+                      ELSE coalesce((SELECT max(result) FILTER (WHERE result <> 'received' OR answers.pending_rows > 0) FROM (
+                                         SELECT result FROM findings_about(own.key) WHERE part_id + 0 = ANY (tied.parts) AND NOT is_group
+                                         ORDER BY severity(result) DESC LIMIT 1) AS named),
+                                    CASE WHEN answers.accepts_the_rest THEN 'accepted' END) END AS verdict
+                  FROM unnest(senders) AS sender CROSS JOIN rows_carried_by(sender) AS carried
+                  CROSS JOIN LATERAL (SELECT array_agg((part).id) AS parts FROM parts_of_job(sender.id)) AS tied
+                  JOIN row_batches AS batch ON batch.id = carried.batch_id JOIN row_records AS known ON known.id = batch.record_id
+                  CROSS JOIN LATERAL (SELECT * FROM row_amounts WHERE batch_id = batch.id AND position >= lower(carried.positions)
+                                        AND position < coalesce(upper(carried.positions), batch.rows_read) OFFSET 0) AS own
+                  LEFT JOIN job_answers AS answers ON answers.job_id = sender.id
+                  WHERE batch.built_at IS NOT NULL ORDER BY own.batch_id, own.position, verdict DESC NULLS LAST) AS judged
+            GROUP BY query, currency) AS total);
+END $$;
+REVOKE ALL ON FUNCTION sums_of(senders export_jobs[]) FROM PUBLIC;
 
 -- Takes or renews the turn to log in. If the login is known to be refused, it answers with that refusal instead, and
 -- with the other destination that must be resumed first, if there is one.
@@ -6881,6 +8518,26 @@ END $$;
 REVOKE ALL ON FUNCTION take_login_turn(destination uuid, who uuid, presented bytea, seconds double precision, OUT admitted boolean, OUT refused jsonb, OUT refused_for text) FROM PUBLIC;
 GRANT ALL ON FUNCTION take_login_turn TO waybill_recovery, waybill_worker;
 
+-- Gives a new destination the record of the one whose place it takes. If their keys differ, a person must skip the rows
+-- that have left.
+CREATE FUNCTION public.take_over_record(known public.row_records) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    earlier row_records := (SELECT one FROM row_records AS one
+                            WHERE destination_id = known.question_about::uuid AND query = known.query AND row_key = known.row_key AND retired_at IS NULL);
+BEGIN
+    UPDATE row_records SET question = NULL, lacks_earlier_files = true WHERE id = known.id;
+    IF earlier.id IS NOT NULL THEN
+        -- The two change places, so the earlier destination waits for a person if it is ever used again.
+        UPDATE row_records SET query = '' WHERE id = known.id;
+        UPDATE row_records SET destination_id = known.destination_id, send = known.send, receiver = known.receiver WHERE id = earlier.id;
+        UPDATE row_records SET destination_id = earlier.destination_id, send = earlier.send, receiver = earlier.receiver, query = earlier.query
+        WHERE id = known.id;
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION take_over_record(known row_records) FROM PUBLIC;
+
 -- Offers the next rows of a query to a batch, and returns the positions of those that it has taken. Null if the batch
 -- takes no more.
 CREATE FUNCTION public.take_rows(named bigint, first integer, keys uuid[], digests bigint[]) RETURNS integer[]
@@ -6894,6 +8551,9 @@ DECLARE
     holders bigint[];
     deferred integer := 0;
     taken integer[];
+    owed integer[];
+    is_in_debt boolean;
+    takes_all_new boolean;
 BEGIN
     -- finish_rows commits durably, and notices if a crash has lost one of these commits.
     PERFORM set_config('synchronous_commit', 'off', true);
@@ -6902,8 +8562,12 @@ BEGIN
     IF NOT FOUND THEN
         RETURN NULL;
     END IF;
+    is_in_debt := EXISTS (SELECT FROM row_batches WHERE record_id = own.record_id AND has_debts);
+    takes_all_new := own.repeats IS NULL AND own.max_rows IS NULL
+                     AND NOT (is_in_debt AND EXISTS (SELECT FROM debts_in(own.record_id) WHERE needs_person AND why IN ('held', 'late', 'unsure')));
+    PERFORM compare_with_earlier_files(own, keys) WHERE own.counts_debts AND own.repeats IS NULL;
     -- Many rows that all seem new are first tried as a whole, which takes a third less time.
-    IF own.repeats IS NULL AND cardinality(keys) >= 1024 AND NOT EXISTS (SELECT FROM sample_of_rows(keys)) THEN
+    IF takes_all_new AND cardinality(keys) >= 1024 AND NOT EXISTS (SELECT FROM sample_of_rows(keys)) THEN
         BEGIN
             INSERT INTO row_entries (key, digest, batch_id, position)
             SELECT key, digest, named, first + place - 1 FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place);
@@ -6912,7 +8576,7 @@ BEGIN
             taken := NULL;
         END;
     END IF;
-    IF taken IS NULL AND own.kind = 'file' AND own.send = 'once' AND own.repeats IS NULL THEN
+    IF taken IS NULL AND own.kind = 'file' AND own.send = 'once' AND takes_all_new THEN
         WITH entry AS (
             INSERT INTO row_entries (key, digest, batch_id, position)
             SELECT key, digest, named, first + place - 1 FROM rows_to_offer(keys, digests, own.send)
@@ -6920,22 +8584,13 @@ BEGIN
         SELECT array_agg(position) INTO taken FROM entry;
     ELSIF taken IS NULL THEN
         -- Some rows may be taken from the batch that has them. Those entries make room first.
-        SELECT array_agg(place) FILTER (WHERE may_leave), array_agg(key) FILTER (WHERE may_leave AND holder IS NOT NULL),
-               array_agg(DISTINCT holder) FILTER (WHERE may_leave AND holder IS NOT NULL), count(*) FILTER (WHERE own.kind = 'file' AND NOT may_leave AND own.repeats IS NULL)
-        INTO offered, passed, holders, deferred
-        FROM (SELECT place, one.key, entry.batch_id AS holder, CASE
-                  WHEN own.repeats IS NOT NULL THEN entry.batch_id = ANY (own.repeats) AND (own.send = 'once' OR entry.digest = one.digest)
-                  WHEN entry.batch_id IS NULL THEN true
-                  WHEN entry.batch_id = named THEN false
-                  WHEN own.kind = 'skip' THEN (own.send <> 'once' AND coalesce(entry.digest <> one.digest, one.digest IS NOT NULL))
-                                              OR (SELECT is_open FROM row_batches WHERE id = entry.batch_id)
-                  -- A new version leaves only after the older one has arrived, and only from a snapshot that is certainly newer.
-                  ELSE own.send = 'all' OR (SELECT NOT is_open AND built_at < own.began_at FROM row_batches WHERE id = entry.batch_id)
-                  END AS may_leave
-              FROM rows_to_offer(keys, digests, CASE WHEN own.kind = 'file' AND own.repeats IS NULL THEN own.send ELSE 'all' END) AS one
-              LEFT JOIN LATERAL (SELECT batch_id, digest FROM row_entries WHERE key = one.key AND is_current LIMIT 1) AS entry ON true
-              WHERE own.send <> 'changes' OR own.kind = 'skip' OR own.repeats IS NOT NULL OR entry.digest IS DISTINCT FROM one.digest
-              OFFSET 0) AS judged;
+        SELECT array_agg(place) FILTER (WHERE fits), array_agg(key) FILTER (WHERE fits AND holder IS NOT NULL),
+               array_agg(DISTINCT holder) FILTER (WHERE fits AND holder IS NOT NULL), count(*) FILTER (WHERE verdict = 'defer'),
+               array_agg(place) FILTER (WHERE NOT fits)
+        INTO offered, passed, holders, deferred, owed
+        FROM (SELECT *, verdict = 'take' AND coalesce(own.rows_taken + count(*) FILTER (WHERE verdict = 'take') OVER (ORDER BY place) <= own.max_rows, true) AS fits
+              FROM verdicts_on_offer(own, keys, digests) WHERE verdict IS NOT NULL) AS judged;
+        PERFORM add_debts(own, array_agg(keys[place]), array_agg(digests[place]), 'due', true) FROM unnest(owed) AS place HAVING count(*) > 0;
         UPDATE row_entries SET is_current = false WHERE key = ANY (passed) AND is_current;
         UPDATE row_batches SET was_passed = true WHERE id = ANY (holders) AND NOT was_passed;
         WITH entry AS (
@@ -6946,8 +8601,10 @@ BEGIN
             ON CONFLICT DO NOTHING RETURNING position)
         SELECT array_agg(position) INTO taken FROM entry;
     END IF;
+    PERFORM see_debts(own, keys, digests) WHERE is_in_debt;
     UPDATE row_batches
-    SET rows_read = rows_read + cardinality(keys), rows_taken = rows_taken + coalesce(cardinality(taken), 0), rows_deferred = rows_deferred + deferred
+    SET rows_read = rows_read + cardinality(keys), rows_taken = rows_taken + coalesce(cardinality(taken), 0), rows_deferred = rows_deferred + deferred,
+        rows_left = rows_left + coalesce(cardinality(owed), 0) - deferred
     WHERE id = named;
     RETURN coalesce(taken, '{}');
 END $$;
@@ -6968,12 +8625,7 @@ BEGIN
     END IF;
     PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 1)) FROM destinations WHERE id = destination;
     DELETE FROM session_slots WHERE destination_id = destination AND expires_at < clock_timestamp();
-    admitted := NOT EXISTS (
-        SELECT FROM destination_limits AS bound
-        WHERE bound.destination_id = destination
-          AND bound.sessions <= (SELECT count(*) FROM session_slots AS slot
-                                 WHERE slot.destination_id = ANY (bound.members) AND slot.expires_at >= clock_timestamp()
-                                   AND slot.turn < ALL (SELECT turn FROM session_slots WHERE holder = who)));
+    admitted := (SELECT exhausted_sessions(destination, who)) IS NULL;
     IF admitted OR waits THEN
         INSERT INTO session_slots (holder, destination_id, expires_at)
         VALUES (who, destination, clock_timestamp() + make_interval(secs => seconds))
@@ -7031,7 +8683,7 @@ BEGIN
     IF TG_OP = 'INSERT' OR OLD.types = '{}' OR OLD.kind <> 'notify' THEN
         PERFORM lock_incidents();
         PERFORM add_to_channel(id, 'notify:' || NEW.name)
-        FROM (SELECT id FROM events WHERE id IN (SELECT event_id FROM incidents) ORDER BY id) AS announcement;
+        FROM (SELECT id FROM events WHERE id IN (SELECT event_id FROM incidents WHERE joint_id IS NULL) ORDER BY id) AS announcement;
     END IF;
     RETURN NULL;
 END $$;
@@ -7089,8 +8741,26 @@ BEGIN
             HAVING NOT bool_or(job.status = 'Completed'));
 END $$;
 
+-- Some deliveries that are known to have arrived in the time that a restore has lost, if nobody has skipped rows since.
+CREATE FUNCTION public.unrecorded_deliveries(destination uuid) RETURNS text[]
+    LANGUAGE sql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    SELECT ARRAY(
+        SELECT delivery_key FROM export_jobs AS job
+        WHERE destination_id = destination AND status = 'Completed' AND delivery_forgotten AND EXISTS (
+            SELECT FROM row_records AS known
+            WHERE destination_id = destination AND retired_at IS NULL AND send = 'once' AND wait_of_record(known) = 'restored'
+              AND job.created_at > coalesce((SELECT began_at FROM row_batches WHERE id = restored_after), '-infinity')
+              AND NOT EXISTS (SELECT FROM rows_carried_by(job) JOIN row_batches ON id = batch_id WHERE record_id = known.id AND built_at IS NOT NULL)
+              AND NOT EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND kind = 'skip' AND built_at > (SELECT max(recorded_at) FROM accepted_losses)))
+        ORDER BY created_at LIMIT 10)
+$$;
+REVOKE ALL ON FUNCTION unrecorded_deliveries(destination uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION unrecorded_deliveries TO waybill_api;
+
 -- The keys of a destination whose latest job failed, of which nothing may have arrived, and of which the partner has
--- said nothing.
+-- said nothing. Dismissed ones are left out.
 CREATE FUNCTION public.unsent_deliveries(destination uuid) RETURNS TABLE(original uuid, delivery_key text, latest uuid, failure_reason text)
     LANGUAGE sql STABLE
     BEGIN ATOMIC
@@ -7099,7 +8769,7 @@ CREATE FUNCTION public.unsent_deliveries(destination uuid) RETURNS TABLE(origina
      failed.id,
      failed.failure_reason
     FROM public.export_jobs failed
-   WHERE ((failed.destination_id = unsent_deliveries.destination) AND (failed.status = 'Failed'::text) AND public.is_unsent(failed.*));
+   WHERE ((failed.destination_id = unsent_deliveries.destination) AND (failed.status = 'Failed'::text) AND public.is_unsent(failed.*) AND ((public.delivery_state(failed.tenant_id, public.owed_key(failed.*))).state <> ALL (ARRAY['dismissed'::text, 'rows_settled'::text, 'rows_to_follow'::text, 'rows_owed'::text])));
 END;
 
 -- True while the job that came with this file, or a replacement, may still need it.
@@ -7162,8 +8832,9 @@ BEGIN
     WHERE NOT said.is_group ORDER BY severity(said.result) DESC, tied.listed_at DESC LIMIT 1;
     is_disputed := coalesce(standing.is_disputed OR (named.result = 'refused' AND named.accepted_at >= named.refused_at), false);
     IF named.result IS DISTINCT FROM 'refused' AND (standing.result = 'refused' OR standing.is_disputed) THEN
-        SELECT 'refused', (part).file_code, (part).file_reason INTO result, code, reason
-        FROM parts_of_job(of_job) ORDER BY severity((part).file_result) DESC, listed_at DESC LIMIT 1;
+        result := 'refused';
+        SELECT (part).file_code, (part).file_reason INTO code, reason
+        FROM parts_of_job(of_job) WHERE (part).file_result = 'refused' ORDER BY listed_at DESC LIMIT 1;
     ELSIF named.result IN ('refused', 'accepted') OR (named.result = 'received' AND standing.pending_rows > 0) THEN
         SELECT named.result, named.code, named.reason INTO result, code, reason;
     ELSIF standing.job_id IS NOT NULL THEN
@@ -7172,6 +8843,29 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION verdict_of_row(of_job uuid, digest uuid, OUT result text, OUT code text, OUT reason text, OUT is_disputed boolean) FROM PUBLIC;
 GRANT ALL ON FUNCTION verdict_of_row TO waybill_api;
+
+-- Whether a batch may take each row, or must defer or hold it. The verdict is null for a row that is not due.
+CREATE FUNCTION public.verdicts_on_offer(own public.row_batches, keys uuid[], digests bigint[]) RETURNS TABLE(place integer, key uuid, holder bigint, verdict text)
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT place, one.key, entry.batch_id, CASE
+        WHEN own.repeats IS NOT NULL THEN
+            CASE WHEN entry.batch_id = ANY (own.repeats) AND (own.send = 'once' OR entry.digest = one.digest) THEN 'take' END
+        WHEN entry.batch_id = own.id THEN NULL
+        WHEN own.kind = 'skip' THEN
+            CASE WHEN entry.batch_id IS NULL OR (own.send <> 'once' AND coalesce(entry.digest <> one.digest, one.digest IS NOT NULL))
+                      OR (SELECT is_open FROM public.row_batches WHERE id = entry.batch_id) THEN 'take' END
+        WHEN own.send = 'all' THEN 'take'
+        WHEN entry.batch_id IS NOT NULL AND (own.send = 'once' OR entry.digest = one.digest) THEN NULL
+        WHEN (SELECT public.is_withheld(debt, one.digest) FROM public.row_debts AS debt WHERE debt.key = one.key) THEN 'hold'
+        -- A new version leaves only after the older one has arrived, and only from a snapshot that is certainly newer.
+        WHEN entry.batch_id IS NULL OR (SELECT NOT is_open AND built_at < own.began_at FROM public.row_batches WHERE id = entry.batch_id) THEN 'take'
+        ELSE 'defer' END
+    FROM public.rows_to_offer(keys, digests, CASE WHEN own.kind = 'file' AND own.repeats IS NULL THEN own.send ELSE 'all' END) AS one
+    LEFT JOIN LATERAL (SELECT batch_id, digest FROM public.row_entries WHERE row_entries.key = one.key AND is_current LIMIT 1) AS entry ON true
+    OFFSET 0
+$$;
+REVOKE ALL ON FUNCTION verdicts_on_offer(own row_batches, keys uuid[], digests bigint[]) FROM PUBLIC;
 
 -- Puts a job into the line for a name, while this attempt owns it.
 CREATE FUNCTION public.wait_for_name(job uuid, attempt uuid, final_name text, seen jsonb, delay double precision) RETURNS void
@@ -7188,15 +8882,24 @@ $$;
 REVOKE ALL ON FUNCTION wait_for_name(job uuid, attempt uuid, final_name text, seen jsonb, delay double precision) FROM PUBLIC;
 GRANT ALL ON FUNCTION wait_for_name TO waybill_worker;
 
--- Adds a wake-up for a job to the outbox.
+-- Why a record may no longer say which rows the partner has.
+CREATE FUNCTION public.wait_of_record(known public.row_records) RETURNS text
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN CASE WHEN NOT history_is_known(NULL, known.known_system, known.known_timeline, true) THEN 'restored'
+                WHEN known.receiver <> receiver_in_force(known.destination_id) THEN 'other_receiver'
+                WHEN known.question IS NOT NULL THEN known.question
+                WHEN known.lacks_earlier_files THEN 'earlier_files' END;
+END $$;
+REVOKE ALL ON FUNCTION wait_of_record(known row_records) FROM PUBLIC;
+
+-- Wakes a job now, with its priority.
 CREATE FUNCTION public.wake_job(job uuid) RETURNS void
     LANGUAGE plpgsql
     AS $$
-DECLARE
-    message uuid := gen_random_uuid();
 BEGIN
-    INSERT INTO outbox (message_id, kind, job_id, created_at) VALUES (message, 'ExportReady', job, clock_timestamp());
-    INSERT INTO outbox_claims (message_id, ready_at) VALUES (message, clock_timestamp());
+    PERFORM add_wakeup(id, priority, clock_timestamp()) FROM export_jobs WHERE id = job;
 END $$;
 REVOKE ALL ON FUNCTION wake_job(job uuid) FROM PUBLIC;
 
@@ -7205,13 +8908,9 @@ CREATE FUNCTION public.wake_next(destination uuid) RETURNS void
     LANGUAGE plpgsql
     AS $$
 BEGIN
-    WITH queued AS NOT MATERIALIZED (SELECT * FROM export_jobs WHERE destination_id = destination AND status = 'Queued'),
-    message AS (
-        SELECT gen_random_uuid() AS message_id, id, priority FROM queued
-        WHERE id IN ((SELECT id FROM queued ORDER BY created_at, id LIMIT 1), turn_holder(destination))),
-    wake AS (
-        INSERT INTO outbox (message_id, kind, job_id, created_at) SELECT message_id, 'ExportReady', id, clock_timestamp() FROM message)
-    INSERT INTO outbox_claims (message_id, priority, ready_at) SELECT message_id, priority, clock_timestamp() FROM message;
+    PERFORM wake_job(id) FROM export_jobs
+    WHERE status = 'Queued' AND id IN (turn_holder(destination), (
+        SELECT id FROM export_jobs WHERE destination_id = destination AND status = 'Queued' ORDER BY created_at, id LIMIT 1));
     -- The job of a set sends its file last.
     PERFORM wake_set(oldest.id)
     FROM (SELECT id FROM export_jobs WHERE destination_id = destination AND status = 'Queued' ORDER BY created_at, id LIMIT 1) AS oldest
@@ -7226,12 +8925,8 @@ CREATE FUNCTION public.wake_released() RETURNS trigger
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
 BEGIN
-    WITH message AS (
-        SELECT gen_random_uuid() AS message_id, id, priority, greatest(clock_timestamp(), not_before) AS ready_at
-        FROM export_jobs WHERE status = 'Queued' AND id = coalesce(NEW.job_id, id)),
-    wake AS (
-        INSERT INTO outbox (message_id, kind, job_id, created_at) SELECT message_id, 'ExportReady', id, clock_timestamp() FROM message)
-    INSERT INTO outbox_claims (message_id, priority, ready_at) SELECT message_id, priority, ready_at FROM message;
+    PERFORM add_wakeup(id, priority, greatest(clock_timestamp(), not_before))
+    FROM export_jobs WHERE status = 'Queued' AND id = coalesce(NEW.job_id, id);
     UPDATE looks SET next_at = least(next_at, clock_timestamp())
     WHERE purpose = 'outcome' AND ended_at IS NULL AND job_id = coalesce(NEW.job_id, job_id);
     RETURN NULL;
@@ -7272,16 +8967,66 @@ BEGIN
         OR EXISTS (SELECT FROM public.accepted_losses WHERE job_id IS NULL AND NOT (standing AND fences_intact) AND recorded_at > moment);
 END $$;
 
--- Why rows may have left that the record lacks: restored or earlier_files. No job of the destination starts until a
--- person confirms the record.
-CREATE FUNCTION public.why_rows_wait(destination uuid) RETURNS text
+-- True if a person has released all rows of a delivered file since the partner last spoke against it.
+CREATE FUNCTION public.was_released_whole(of_job uuid) RETURNS boolean
     LANGUAGE plpgsql STABLE
     AS $$
+DECLARE
+    disputed_at timestamptz := (SELECT max(recorded_at) FROM events WHERE job_id = of_job AND type = 'job.contradicted');
 BEGIN
-    RETURN (SELECT max(CASE WHEN NOT public.history_is_known(NULL, known_system, known_timeline, true) THEN 'restored'
-                            WHEN lacks_earlier_files THEN 'earlier_files' END)
-            FROM public.row_records WHERE destination_id = destination AND retired_at IS NULL AND send <> 'all');
+    -- An entry that is neither current nor released has a newer version, which has taken over.
+    RETURN (SELECT coalesce(NOT bool_or(is_current) AND bool_and((SELECT counts_debts AND built_at > disputed_at FROM row_batches WHERE id = entry.released_by)), false)
+            FROM export_jobs AS job, rows_carried_by(job) AS carried, row_batches AS batch,
+                 LATERAL (SELECT * FROM row_entries WHERE batch_id = batch.id AND position <@ carried.positions OFFSET 0) AS entry
+            WHERE job.id = of_job AND job.status = 'Completed' AND batch.id = carried.batch_id AND batch.send <> 'all'
+              AND EXISTS (SELECT FROM rows_carried_by(job) AS own JOIN row_batches AS one ON one.id = own.batch_id WHERE one.was_passed));
 END $$;
+REVOKE ALL ON FUNCTION was_released_whole(of_job uuid) FROM PUBLIC;
+
+-- The facts behind the open question of a destination, in a sentence.
+CREATE FUNCTION public.what_has_changed(destination uuid) RETURNS text
+    LANGUAGE sql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    SELECT CASE wait_of_record(known)
+        WHEN 'other_receiver' THEN format('The address was %s, and is now %s.', receiver, receiver_in_force(destination))
+        WHEN 'other_source' THEN format('The query %s read %s, and now reads %s.', query, sources[cardinality(sources)], question_about)
+        WHEN 'other_key_type' THEN format('The key of the query %s was %s, and is now %s.', query, key_type, question_about)
+        WHEN 'takeover' THEN (SELECT format('The other destination is %s.', name) FROM destinations WHERE id::text = question_about) END
+        || CASE WHEN record_returned_to(known) IS NOT NULL THEN ' That was in use before, so its own record goes on after either answer.'
+                WHEN wait_of_record(known) IN ('other_receiver', 'other_source')
+                     AND (EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND kind = 'skip' AND rows_taken > 0)
+                          OR EXISTS (SELECT FROM debts_in(known.id) WHERE needs_person AND why = 'held'))
+                THEN ' People have skipped, written off or held rows here. After no, those leave too, unless you first disable the destination, and skip them again after your answer.'
+                ELSE '' END
+    FROM row_records AS known WHERE destination_id = destination AND retired_at IS NULL AND wait_of_record(known) = why_rows_wait(destination) LIMIT 1
+$$;
+REVOKE ALL ON FUNCTION what_has_changed(destination uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION what_has_changed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- What a person must say about a destination's records before any of its jobs starts.
+CREATE FUNCTION public.why_rows_wait(destination uuid) RETURNS text
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    why text := (SELECT wait FROM row_records AS known, wait_of_record(known) AS wait
+                 WHERE destination_id = destination AND retired_at IS NULL AND send <> 'all' AND wait IS NOT NULL
+                 ORDER BY wait <> 'restored', wait = 'earlier_files', wait LIMIT 1);
+BEGIN
+    -- Such a host knows only two reasons. It would also ignore the newer keys of a query, and deliver to a former address.
+    IF caller_is_0_3_0() AND why IS DISTINCT FROM 'restored' AND (
+           why IS NOT NULL OR EXISTS (SELECT FROM destinations, jsonb_each(rules #> '{rows,queries}') AS rule
+                                      WHERE id = destination AND rule.value - 'row_key' - 'send' <> '{}')
+           OR (SELECT count(DISTINCT receiver) > 1 FROM destination_versions WHERE destination_id = destination)) THEN
+        RETURN 'earlier_files';
+    END IF;
+    RETURN why;
+END $$;
+REVOKE ALL ON FUNCTION why_rows_wait(destination uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION why_rows_wait TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 -- Withholds the refused rows again that the partner has accepted since their release, unless a build has taken them.
 CREATE FUNCTION public.withdraw_releases(job public.export_jobs) RETURNS void
@@ -7297,6 +9042,8 @@ BEGIN
           < (SELECT max(answer.read_at) FROM public.findings_about(entry.key) AS said JOIN public.answer_parts AS part ON part.id = said.part_id
              JOIN public.answers AS answer ON answer.id = part.answer_id WHERE said.result = 'accepted' AND part.job_id = job.id)
       AND NOT EXISTS (SELECT FROM public.entries_of_row(entry.key) AS other WHERE other.is_current OR other.batch_id > entry.batch_id);
+    PERFORM follow_debts(batch.record_id, ARRAY(SELECT row_digest FROM public.row_verdicts(job.id) WHERE is_disputed))
+    FROM public.rows_carried_by(job) JOIN public.row_batches AS batch ON batch.id = batch_id WHERE FOUND;
 END $$;
 REVOKE ALL ON FUNCTION withdraw_releases(job export_jobs) FROM PUBLIC;
 
@@ -7317,7 +9064,37 @@ END $$;
 REVOKE ALL ON FUNCTION withdraw_served_versions(own_host text, withdrawn uuid[]) FROM PUBLIC;
 GRANT ALL ON FUNCTION withdraw_served_versions TO waybill_recovery, waybill_worker;
 
+-- Those of these rows that are owed, and that a release would let into the next file.
+CREATE FUNCTION public.withheld_debts(keys uuid[]) RETURNS uuid[]
+    LANGUAGE sql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    SELECT ARRAY(SELECT key FROM row_debts WHERE key = ANY (keys) AND needs_person AND why IN ('late', 'unsure', 'held'))
+$$;
+REVOKE ALL ON FUNCTION withheld_debts(keys uuid[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION withheld_debts TO waybill_api;
+
 -- False if every file has all rows of the query, so that a release would change nothing.
 CREATE FUNCTION public.withholds_rows(of_record integer) RETURNS boolean
     LANGUAGE sql STABLE
     RETURN (SELECT (row_records.send <> 'all'::text) FROM public.row_records WHERE (row_records.id = withholds_rows.of_record));
+
+-- Ends these debts with a skip, so that their rows go into no file.
+CREATE FUNCTION public.write_off(of_record integer, keys uuid[], person text, words_of_person text) RETURNS void
+    LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
+    AS $$
+DECLARE
+    skip bigint;
+BEGIN
+    INSERT INTO row_batches (record_id, kind, decided_by, reason, send, built_at, is_open, rows_read, rows_taken, since, scope_digest)
+    SELECT of_record, 'skip', person, words_of_person, send, clock_timestamp(), false, cardinality(keys), cardinality(keys), least(since, horizon), scope_digest
+    FROM row_batches WHERE id IN (SELECT batch_id FROM row_debts WHERE key = ANY (keys)) ORDER BY least(since, horizon) LIMIT 1
+    RETURNING id INTO skip;
+    -- A waiting file that has one of these rows must not leave any more.
+    WITH passed AS (UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id)
+    UPDATE row_batches SET was_passed = true WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM passed));
+    WITH ended AS (DELETE FROM row_debts WHERE key = ANY (keys) RETURNING key, digest)
+    INSERT INTO row_entries (key, digest, batch_id, position) SELECT key, digest, skip, row_number() OVER () - 1 FROM ended;
+END $$;
+REVOKE ALL ON FUNCTION write_off(of_record integer, keys uuid[], person text, words_of_person text) FROM PUBLIC;

@@ -30,7 +30,7 @@ groups:
         labels: { severity: critical }
         annotations: { summary: "Evidence speaks against a recorded outcome." }
       - alert: WaybillPersonNeeded
-        expr: max by (job, namespace, check) (waybill_doctor_findings{check=~"small_export|unclear_answer|answer_needs_person|answers_not_fetched|answer_overdue|order_blocked|serial_held|rows_held|standing_order_held|unknown_file|name_taken|schedule_stuck|open_periods|schedule_overdue|schedules_overlap|query_changed|hosts_disagree"}) > 0
+        expr: max by (job, namespace, check) (waybill_doctor_findings{check=~"small_export|unclear_answer|answer_needs_person|answers_not_fetched|answer_overdue|order_blocked|serial_held|rows_held|rows_question|rows_missed|rows_without_job|rows_limited|source_behind|balance_failed|standing_order_held|unknown_file|name_taken|schedule_stuck|open_periods|schedule_overdue|schedules_overlap|query_changed|hosts_disagree"}) > 0
         for: 2m
         labels: { severity: critical }
         annotations: { summary: "Files wait for a person: {{ $labels.check }}." }
@@ -80,8 +80,16 @@ groups:
       - alert: WaybillDoctorFinding
         expr: >-
           max by (job, namespace, check) (waybill_doctor_findings{
-            check=~"bundles|reload|keys|broker|undrained|unsent_events|expired_claims|frequent_reclaims|duplicate_workers|clock|disk|expiry|database_settings"
+            check=~"bundles|logins|refused_recipients|reload|keys|broker|undrained|unsent_events|expired_claims|frequent_reclaims|duplicate_workers|clock|disk|expiry|database_settings"
           }) > 0
         for: 10m
         labels: { severity: warning }
         annotations: { summary: "waybill doctor reports {{ $labels.check }}." }
+      - alert: WaybillDoctorNote
+        expr: >-
+          max by (job, namespace, check) (waybill_doctor_findings{
+            check=~"removed_schedules|schedule_warnings|calendar_ends|hosts_keep_secrets_apart|retries|claim_leases|needs_restart|signs_finished_files|expiry_unknown|rows_to_follow|source_in_doubt|no_balance"
+          }) > 0
+        for: 1d
+        labels: { severity: info }
+        annotations: { summary: "waybill doctor has noted {{ $labels.check }} for a day." }

@@ -11,10 +11,10 @@ starts=host/src/cli/plugin/template/typescript
 cp host/src/cli/plugin/build/javascript/types.js "$work/types.mjs"
 ln -s "$tools/node_modules" "$work/node_modules"
 
-# check PART FILE...
+# check VERSION PART FILE...
 check() {
-    local part=$1 sources
-    shift
+    local version=$1 part=$2 sources
+    shift 2
     sources=$(mktemp -d -p "$work")
     cp "$@" "$sources"
     node --input-type=module --eval '
@@ -24,10 +24,10 @@ check() {
         const errors = typeErrors({ sources, tools });
         if (errors) console.error(errors);
         process.exit(errors ? 1 : 0);
-    ' "$work/types.mjs" "$tools" "$PWD/wit/0.4.0" "$sources" "$part"
+    ' "$work/types.mjs" "$tools" "$PWD/wit/$version" "$sources" "$part"
 }
 
 for part in builder destination answers; do
-    check "$part" "$starts/$part.ts" "$starts/tsconfig.json"
+    check 0.5.0 "$part" "$starts/$part.ts" "$starts/tsconfig.json"
 done
-check answers plugins/examples/edifact-contrl/answers/{*.ts,tsconfig.json}
+check 0.4.0 answers plugins/examples/edifact-contrl/answers/{*.ts,tsconfig.json}

@@ -29,7 +29,6 @@ test_plugins() {
 test_documentation() { cargo test --release --doc --quiet </dev/null; }
 
 if ! cargo nextest --version >/dev/null 2>&1 && [ -z "${CI:-}" ]; then
-    echo "test: cargo-nextest is not installed, so SeaweedFS, MinIO, the Helm chart and PostgreSQL 18 are not tried" >&2
     cargo test --release --quiet "$@" </dev/null
     test_plugins
     exit
@@ -38,25 +37,5 @@ profile=default
 if [ -n "${CI:-}" ]; then profile=ci; fi
 cargo nextest run --release --profile "$profile" "$@" </dev/null
 if [ $# -gt 0 ]; then exit; fi
-if ! command -v micromamba >/dev/null && [ -z "${CI:-}" ]; then
-    echo "test: micromamba is not installed, so SeaweedFS, MinIO, the Helm chart and PostgreSQL 18 are not tried" >&2
-    test_plugins
-    test_documentation
-    exit
-fi
-
-# What needs conda-forge: SeaweedFS, MinIO and Helm, and the store's tests again, on the newest PostgreSQL.
-tests/setup.sh stores
-tests/setup.sh helm
-# These mostly wait, so the remaining tests are compiled meanwhile.
-cargo nextest run --release --run-ignored only -E 'test(seaweedfs) | test(minio) | test(/^proof::kubernetes::/)' </dev/null &
-waiting=$!
-status=0
-test_plugins && test_documentation || status=$?
-wait "$waiting"
-[ "$status" -eq 0 ] || exit "$status"
-newest=$(tests/setup.sh newest)
-tests/setup.sh clean
-trap 'tests/setup.sh clean' EXIT
-TEST_POSTGRES=$newest tests/setup.sh services
-cargo nextest run --release --profile newest-postgres </dev/null
+test_plugins
+test_documentation

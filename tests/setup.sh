@@ -36,9 +36,13 @@ postgres_programs() {
     dirname "$found"
 }
 
+# The newest of Debian's PostgreSQL servers that is installed, or else that of Debian 12.
+postgres_version() { { echo 15; ls /usr/lib/postgresql 2>/dev/null || true; } | sort -n | tail -n 1; }
+
 packages() {
     local missing=()
     { [ -n "$(postgres_programs)" ] && command -v psql >/dev/null; } || missing+=(postgresql postgresql-client)
+    compgen -G '/usr/share/postgresql/*/extension/plpgsql_check.control' >/dev/null || missing+=("postgresql-$(postgres_version)-plpgsql-check")
     { [ -x /usr/sbin/mariadbd ] && command -v mariadb >/dev/null; } || missing+=(mariadb-server-core mariadb-client-core)
     [ -x /usr/sbin/sshd ] || missing+=(openssh-server)
     { command -v sftp && command -v ssh-keygen; } >/dev/null || missing+=(openssh-client)
@@ -240,9 +244,6 @@ downloads() {
     servers
     tools tools
     tools bench
-    stores
-    link_helm
-    newest_postgres >/dev/null
     cargo_deny >/dev/null
 }
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 from figures import Figures, Plan, Row
 from large_files import create_contacts
-from rig import Rig, emptied_inbox
-from servers import Process
+from rig import WAYBILL, Rig, emptied_inbox
+from servers import Process, run, timed
 
 # With :changing, one row in a hundred gets a key that it has not had before.
 CONTACTS = """SELECT CASE WHEN number % 100 = 0 THEN number + :changing::bigint ELSE number END + :all::bigint AS number,
@@ -84,3 +84,34 @@ def growth(rig: Rig, plan: Plan) -> Figures:
     yield Row(f"a job of 100 rows with {many:,} on record", "with an empty record", "plain jobs", small(), before)
     each = rig.sql("SELECT pg_total_relation_size('row_entries') / count(*) FROM row_entries")
     yield f"A row on record takes {each} bytes of the database, with its indexes."
+
+
+def balance(rig: Rig, plan: Plan) -> Figures:
+    rows = plan.size(1_000_000, 200_000)
+    create_contacts(rig, rows)
+    recent = " WHERE :delivered_until::timestamptz < now() - interval '1 day'"
+    add(rig, "all", CONTACTS, "once")
+    add(rig, "half", CONTACTS, "once")
+    for name, condition in {"all": "", "half": " AND number % 2 = 0"}.items():
+        file = Path(f"partners/{name}/destinations.toml")
+        file.write_text(file.read_text().replace("FROM contacts", f"FROM contacts{recent}{condition}"))
+    remote = ("env", "-uWAYBILL_AS", f"WAYBILL_SERVER=http://127.0.0.1:{rig.api_port}", f"WAYBILL_TOKEN={rig.token}", WAYBILL)
+
+    def turn() -> dict[str, float]:
+        rig.sql("TRUNCATE row_entries, row_batches CASCADE")
+        rig.sql("CHECKPOINT")
+        export = job(rig, host, "all", rows, changing=0, all=0)
+        rig.sql("CHECKPOINT")
+        return {"export": export, "balance": timed(*remote, "row", "balance", "all")}
+
+    def peak(name: str, delivered: int) -> list[float]:
+        with rig.host() as fresh:
+            if f"{delivered:,} delivered" not in (said := run(*remote, "row", "balance", name)):
+                raise RuntimeError(said)
+            return [fresh.peak_mib()]
+
+    with rig.host() as host:
+        taken = plan.turns(turn)
+        job(rig, host, "half", rows // 2, changing=0, all=0)
+    yield Row(f"a balance of {rows:,} delivered rows", "their first export", "s", taken["balance"], taken["export"])
+    yield Row("the host's peak memory in it", "half of the rows", "MiB", peak("all", rows), peak("half", rows // 2))

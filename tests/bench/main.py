@@ -30,6 +30,7 @@ GROUPS = {
     "keeping": (large_files.keeping, 6),
     "keys": (keyed_rows.speed, 4),
     "record": (keyed_rows.growth, 6),
+    "balance": (keyed_rows.balance, 2),
     "upload": (large_files.upload, 3),
     "transports": (transports.others, 3),
     "answers": (answers.reading, 3),

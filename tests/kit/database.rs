@@ -1,9 +1,9 @@
 //! A database a test: a clone of a migrated template, with the logins of the host's roles.
 //!
-//! The template is named by a hash of the migrations and built once, by whichever test process is first, under an
+//! The template is named by a hash of `migrations/` and `sql/`, and built once, by whichever test process is first, under an
 //! advisory lock. A clone takes some 30 ms. It is dropped with its handle; what killed runs left is swept by the next.
 
-use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use waybill_rules::job::status::Role;
 use waybill_store::{ConnectOptions, Pool, connect};
 
 use crate::proxy::{Proxy, mutants};
-use crate::{services, wait};
+use crate::{clock, repository, services, wait};
 
 /// One of the numbers that PostgreSQL's advisory locks are named by; it only must be the same in all test processes.
 const TEMPLATE_LOCK: i64 = 0x7761_7962_696c_6c01;
@@ -40,14 +40,36 @@ pub struct Database {
 impl Database {
     /// A fresh clone of the migrated schema. Copying its files costs less than logging each page.
     pub async fn fresh() -> anyhow::Result<Self> {
+        Box::pin(Self::cloned(false)).await
+    }
+
+    /// Like `fresh`, with a clock that [`Self::pass`] moves.
+    pub async fn with_clock() -> anyhow::Result<Self> {
+        Box::pin(Self::cloned(true)).await
+    }
+
+    /// Lets an interval such as `1 day` pass at once. The lease of an attempt that is under way then runs out too.
+    pub async fn pass(&self, interval: &str) -> anyhow::Result<()> {
+        let mut connection = self.options(SUPERUSER).connect().await?;
+        let moved = sqlx::query(clock::ADVANCE).bind(interval).execute(&mut connection).await;
+        moved.context("only a database that was made `with_clock` lets time pass")?;
+        Ok(connection.close().await?)
+    }
+
+    async fn cloned(has_clock: bool) -> anyhow::Result<Self> {
         let shared = Box::pin(shared()).await?;
         let name = clone_name();
         let mut maintenance = maintenance(&shared.address).await?;
+        let template =
+            if has_clock { template(&mut maintenance, &shared.address, true).await? } else { shared.template.clone() };
         maintenance
-            .execute(AssertSqlSafe(format!("CREATE DATABASE {name} TEMPLATE {} STRATEGY file_copy", shared.template)))
+            .execute(AssertSqlSafe(format!("CREATE DATABASE {name} TEMPLATE {template} STRATEGY file_copy")))
             .await
-            .with_context(|| format!("cloning {}", shared.template))?;
+            .with_context(|| format!("cloning {template}"))?;
         maintenance.close().await?;
+        if let Some(function) = mutants::function()? {
+            run_script(&shared.address, &name, function).await?;
+        }
         Self::of(name, &shared.address)
     }
 
@@ -183,7 +205,7 @@ async fn shared() -> anyhow::Result<&'static Shared> {
             let address = services::postgres().await?;
             let mut connection = maintenance(&address).await?;
             sweep(&mut connection).await?;
-            let template = template(&mut connection, &address).await?;
+            let template = template(&mut connection, &address, false).await?;
             // Closing the session releases the locks.
             connection.close().await?;
             Ok(Shared { address, template })
@@ -192,8 +214,8 @@ async fn shared() -> anyhow::Result<&'static Shared> {
 }
 
 /// Builds the template unless a process before us did. It gets its name last, so that a template is whole.
-async fn template(connection: &mut PgConnection, address: &Address) -> anyhow::Result<String> {
-    let name = format!("waybill_template_{}", migrations_hash()?);
+async fn template(connection: &mut PgConnection, address: &Address, has_clock: bool) -> anyhow::Result<String> {
+    let name = format!("waybill_template_{}{}", schema_hash()?, if has_clock { "_clock" } else { "" });
     sqlx::query("SELECT pg_advisory_lock($1)").bind(TEMPLATE_LOCK).execute(&mut *connection).await?;
     let exists: bool = sqlx::query_scalar("SELECT EXISTS (SELECT FROM pg_database WHERE datname = $1)")
         .bind(&name)
@@ -207,10 +229,29 @@ async fn template(connection: &mut PgConnection, address: &Address) -> anyhow::R
             connection.execute(AssertSqlSafe(statement)).await?;
         }
         let url = address.url(SUPERUSER, &unfinished);
+        if has_clock {
+            run_script(address, &unfinished, clock::INSTALL.to_owned()).await?;
+        }
         waybill_store::migrate(&url).await.context("migrating the template")?;
+        apply_sources(&url)?;
         connection.execute(AssertSqlSafe(format!("ALTER DATABASE {unfinished} RENAME TO {name}"))).await?;
     }
+    sqlx::query("SELECT pg_advisory_unlock($1)").bind(TEMPLATE_LOCK).execute(&mut *connection).await?;
     Ok(name)
+}
+
+/// Applies what has changed in `sql/` since the last migration, so that a changed body is tested without compiling anything.
+fn apply_sources(url: &str) -> anyhow::Result<()> {
+    let ran =
+        Command::new("python3").arg(repository().join("tests/tools/sql_sources.py")).args(["apply", url]).output()?;
+    anyhow::ensure!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+    Ok(())
+}
+
+async fn run_script(address: &Address, database: &str, script: String) -> anyhow::Result<()> {
+    let mut connection = options(address, SUPERUSER).database(database).connect().await?;
+    connection.execute(AssertSqlSafe(script)).await?;
+    Ok(connection.close().await?)
 }
 
 /// Drops the clones of test processes that are gone. One process at a time; the others have better things to do.
@@ -255,26 +296,18 @@ fn options(address: &Address, role: &str) -> PgConnectOptions {
 }
 
 /// Names and contents: a changed file is another template.
-fn migrations_hash() -> anyhow::Result<String> {
+fn schema_hash() -> anyhow::Result<String> {
     let mut hash = Sha256::new();
-    let mut files: Vec<PathBuf> = match std::fs::read_dir(migrations_directory()) {
-        Ok(entries) => entries.map(|entry| Ok(entry?.path())).collect::<anyhow::Result<_>>()?,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
-        Err(error) => return Err(error.into()),
-    };
-    files.sort();
-    for file in files.iter().filter(|file| file.is_file()) {
-        let content = std::fs::read(file)?;
-        hash.update(file.file_name().unwrap_or_default().as_encoded_bytes());
+    let folders = ["migrations", "sql"].map(|name| walkdir::WalkDir::new(repository().join(name)).sort_by_file_name());
+    let files = folders.into_iter().flatten().collect::<Result<Vec<_>, _>>()?;
+    for file in files.iter().filter(|file| file.file_type().is_file()) {
+        let content = std::fs::read(file.path())?;
+        hash.update(file.file_name().as_encoded_bytes());
         hash.update(u64::try_from(content.len())?.to_be_bytes());
         hash.update(content);
     }
     let digest = data_encoding::HEXLOWER.encode(&hash.finalize());
     Ok(digest.get(..16).unwrap_or_default().to_owned())
-}
-
-fn migrations_directory() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("migrations")
 }
 
 /// Carries the process id, by which the sweep knows whose it was.

@@ -5,6 +5,7 @@
 pub mod api_host;
 pub mod bundle_directory;
 pub mod certificates;
+mod clock;
 pub mod database;
 pub mod failover;
 pub mod files;
@@ -32,7 +33,7 @@ pub use files::{is_current, repository};
 pub use in_process_host::{InProcessHost, Plan};
 pub use installation::Installation;
 pub use operations::Operation;
-pub use process::{cap_resources, switch};
+pub use process::{cap_resources, leave_out, switch};
 pub use program::{CommandOutput, Process};
 pub use proxy::Proxy;
 pub use reach::Reach;

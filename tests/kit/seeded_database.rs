@@ -14,7 +14,7 @@ use waybill_rules::job::status::{EventKind, Role, Status};
 use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
 use waybill_store::{
     self as store, Authorization, Cancellation, CancellationRequest, CheckedServer, Claim,
-    ConnectOptions as StoreOptions, Creation, Delivery, DeliveryOutcome, Finish, FinishedCheck, NewJob, Pool,
+    ConnectOptions as StoreOptions, Creation, DeliveryOutcome, FileToAuthorize, Finish, FinishedCheck, NewJob, Pool,
     RecordedCancellation, Release, ServerFindings, Write,
 };
 
@@ -43,6 +43,11 @@ pub struct Attempt {
 impl SeededDatabase {
     pub async fn new() -> anyhow::Result<Self> {
         Self::on(Database::fresh().await?).await
+    }
+
+    /// Like `new`, on a database whose time the test moves.
+    pub async fn with_clock() -> anyhow::Result<Self> {
+        Self::on(Database::with_clock().await?).await
     }
 
     pub async fn on(database: Database) -> anyhow::Result<Self> {
@@ -149,9 +154,9 @@ impl SeededDatabase {
     }
 
     /// What the attempt asks to deliver: a name of its own.
-    pub fn delivery(of: Attempt) -> Delivery {
+    pub fn delivery(of: Attempt) -> FileToAuthorize {
         let name = format!("contacts-{}.csv", of.job);
-        Delivery {
+        FileToAuthorize {
             job: of.job,
             attempt: of.attempt,
             expected: FileFacts { name: name.clone(), bytes: 1_234, sha256: Sha256([7; 32]) },

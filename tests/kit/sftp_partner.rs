@@ -76,7 +76,12 @@ impl SftpPartner {
         Ok((acme, pair))
     }
 
-    async fn on(database: Database, contract: &[&str]) -> anyhow::Result<Self> {
+    /// Like `new`, on a database whose time the test moves.
+    pub async fn with_clock(contract: &[&str]) -> anyhow::Result<Self> {
+        Self::on(Database::with_clock().await?, contract).await
+    }
+
+    pub async fn on(database: Database, contract: &[&str]) -> anyhow::Result<Self> {
         let mut installation = Installation::on(&database)?;
         std::fs::write(installation.path("waybill.toml"), IMPATIENT)?;
         installation.environment.push(("WAYBILL_CONFIG", "waybill.toml".to_owned()));

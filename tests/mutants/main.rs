@@ -6,9 +6,13 @@
 //! whose name begins so, `--again` forgets their earlier results, `--list` only names the mutations, `--near` asks only the tests
 //! of single statements. New tests are asked once they are recorded: remove `target/mutants/coverage`, or run them with
 //! `WAYBILL_SQL_COVERAGE` set to that directory.
+//!
+//! A function is named by its place, as in `--only sql/rows`, and is replaced in the database of each test. The tests in
+//! `functions::` that have the name of its folder are asked first, and then, without `--near`, those of single statements.
 
 #![expect(clippy::print_stdout, reason = "its output is for people")]
 
+mod functions;
 mod predicates;
 mod report;
 
@@ -24,7 +28,7 @@ use report::{Report, Tried};
 use serde::Deserialize;
 
 /// Where statements are tested one by one.
-const NEAR: [&str; 5] = ["store::", "row_isolation::", "recovery::", "broker::", "permissions::"];
+const NEAR: [&str; 6] = ["functions::", "store::", "row_isolation::", "recovery::", "broker::", "permissions::"];
 
 /// Tests that are asked before all others.
 const FIRST: usize = 4;
@@ -39,7 +43,8 @@ const PATIENCE: Duration = Duration::from_secs(180);
 struct Mutation {
     statement: String,
     predicate: String,
-    original: String,
+    /// A function has none, because it is replaced in the database.
+    original: Option<String>,
     mutated: String,
 }
 
@@ -82,7 +87,15 @@ async fn main() -> anyhow::Result<()> {
         return Ok(());
     }
     let suite = Suite::build(repository)?;
-    let coverage = coverage(repository, &folder.join("coverage"))?;
+    let has_statements = mutations.iter().any(|mutation| mutation.original.is_some());
+    let mut coverage = if has_statements { coverage(repository, &folder.join("coverage"))? } else { BTreeMap::new() };
+    let all_tests = suite.tests()?;
+    for function in mutations.iter().filter(|mutation| mutation.original.is_none()) {
+        let module = format!("functions::{}::", function.statement.split('/').nth(1).unwrap_or_default());
+        let others = all_tests.iter().filter(|test| !near && is_near(test) && !test.starts_with(&module));
+        let tests = all_tests.iter().filter(|test| test.starts_with(&module)).chain(others);
+        coverage.insert(function.statement.clone(), tests.cloned().collect());
+    }
     let mut report = Report::open(folder.join("mutants.json"))?;
     // Of statements that have changed nothing is known; a survivor may have met its test since.
     let current: BTreeSet<&str> = mutations.iter().map(|mutation| mutation.mutated.as_str()).collect();
@@ -112,6 +125,11 @@ async fn main() -> anyhow::Result<()> {
             caught_by,
         })?;
     }
+    if near {
+        let caught = mutations.iter().filter(|mutation| report.holds(&mutation.mutated)).count();
+        println!("{count} mutations, {caught} caught; without --near, the other tests are asked about the rest");
+        return Ok(());
+    }
     let survivors = report.survivors(chosen);
     println!("{count} mutations, {survivors} survived; the table is in {}", folder.join("mutants.md").display());
     anyhow::ensure!(survivors == 0, "no test fails without these predicates");
@@ -119,22 +137,21 @@ async fn main() -> anyhow::Result<()> {
 }
 
 fn mutations(repository: &Path) -> anyhow::Result<Vec<Mutation>> {
-    let schema = std::fs::read_to_string(repository.join("schema.sql"))?;
-    let mut mutations = Vec::new();
+    let mut texts = functions::definitions(repository)?;
     for entry in std::fs::read_dir(repository.join(".sqlx"))? {
         let Prepared { query } = serde_json::from_str(&std::fs::read_to_string(entry?.path())?)?;
-        let Some(statement) = query.lines().next().and_then(|line| line.trim().strip_prefix("-- store::")) else {
-            continue;
-        };
-        let inlined = predicates::inline(&query, &schema)?;
-        for range in predicates::predicates(&inlined) {
-            let mutated = predicates::without(&inlined, &range).context("a predicate lies in its text")?;
-            let words = inlined.get(range).unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
+        if let Some(name) = query.lines().next().and_then(|line| line.trim().strip_prefix("-- store::")) {
+            texts.push((name.trim().to_owned(), query));
+        }
+    }
+    let mut mutations = Vec::new();
+    for (name, text) in texts {
+        for range in predicates::predicates(&text) {
             mutations.push(Mutation {
-                statement: statement.trim().to_owned(),
-                predicate: words,
-                original: query.clone(),
-                mutated,
+                statement: name.clone(),
+                mutated: predicates::without(&text, &range).context("a predicate lies in its text")?,
+                predicate: text.get(range).unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" "),
+                original: (!name.starts_with("sql/")).then(|| text.clone()),
             });
         }
     }
@@ -228,6 +245,11 @@ impl Suite {
             message.get("executable").and_then(serde_json::Value::as_str).filter(|_| named).map(PathBuf::from)
         });
         Ok(Self { program: program.context("cargo names no suite")?, directory: repository.join("tests") })
+    }
+
+    fn tests(&self) -> anyhow::Result<Vec<String>> {
+        let listed = String::from_utf8(Command::new(&self.program).arg("--list").output()?.stdout)?;
+        Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
     }
 
     /// The test of these that fails first. Those that run beside it come to their end; no other is begun.

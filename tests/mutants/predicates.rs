@@ -1,9 +1,7 @@
-//! The predicates of a statement: every conjunct of its WHERE and ON conditions, also inside subqueries, parentheses and
+//! The predicates of a statement: every conjunct of its WHERE, ON and IF conditions, also inside subqueries, parentheses and
 //! the branches of a CASE that is a condition. Read from the tokens; what is no condition is left alone.
 
 use std::ops::Range;
-
-use anyhow::Context;
 
 struct Token {
     /// Upper case for words; a single sign otherwise.
@@ -19,7 +17,15 @@ pub fn predicates(sql: &str) -> Vec<Range<usize>> {
     let mut found = Vec::new();
     for (index, token) in tokens.iter().enumerate() {
         let next = tokens.get(index + 1).map(|next| next.text.as_str());
-        if token.text == "WHERE" || (token.text == "ON" && next != Some("CONFLICT")) {
+        let before = index.checked_sub(1).and_then(|before| tokens.get(before)).map(|before| before.text.as_str());
+        if ["IF", "ELSIF"].contains(&token.text.as_str()) && before != Some("END") {
+            let rest = tokens.get(index + 1..).unwrap_or_default();
+            let end =
+                rest.iter().position(|other| other.text == "THEN" && other.depth == token.depth).unwrap_or_default();
+            condition(rest.get(..end).unwrap_or_default(), &mut found);
+        } else if token.text == "WHERE"
+            || (token.text == "ON" && next != Some("CONFLICT") && before != Some("DISTINCT"))
+        {
             let rest = tokens.get(index + 1..).unwrap_or_default();
             let end = rest.iter().position(|other| ends(other, token.depth)).unwrap_or(rest.len());
             condition(rest.get(..end).unwrap_or_default(), &mut found);
@@ -30,18 +36,6 @@ pub fn predicates(sql: &str) -> Vec<Range<usize>> {
     found
 }
 
-/// Replaces a call of `evidence_is_unambiguous` by that function's expression in the schema. Only a statement's text can be
-/// rewritten, so this is how the function's predicates are mutated.
-pub fn inline(sql: &str, schema: &str) -> anyhow::Result<String> {
-    let Some((before, call)) = sql.split_once("evidence_is_unambiguous(job, ") else { return Ok(sql.to_owned()) };
-    let (argument, after) = call.split_once(')').context("the call does not end")?;
-    let (expression, _) = schema
-        .split_once("CREATE FUNCTION public.evidence_is_unambiguous(")
-        .and_then(|(_, function)| function.split_once("RETURN ")?.1.split_once(';'))
-        .context("schema.sql has no function evidence_is_unambiguous that returns one expression")?;
-    Ok(format!("{before}{}{after}", expression.replace("evidence_kind", argument)))
-}
-
 /// The statement without the force of this predicate. It stays in the text, so that parameters keep their types.
 pub fn without(sql: &str, predicate: &Range<usize>) -> Option<String> {
     let (before, held, after) = (sql.get(..predicate.start)?, sql.get(predicate.clone())?, sql.get(predicate.end..)?);
@@ -49,7 +43,11 @@ pub fn without(sql: &str, predicate: &Range<usize>) -> Option<String> {
 }
 
 fn ends(token: &Token, depth: usize) -> bool {
-    const ENDS: [&str; 19] = [
+    const ENDS: [&str; 23] = [
+        "LOOP",
+        "INTO",
+        "$$",
+        ",",
         "GROUP",
         "ORDER",
         "LIMIT",
@@ -210,9 +208,13 @@ mod tests {
     }
 
     #[test]
-    fn the_predicates_of_the_shared_condition_are_found() {
-        let sql = inline("SELECT 1 WHERE evidence_is_unambiguous(job, $5)", include_str!("../../schema.sql")).unwrap();
-        assert!(sql.contains("CASE $5") && texts(&sql).contains(&"other.id <> job.id"), "{sql}");
+    fn the_conditions_of_a_body_are_found() {
+        assert_eq!(
+            texts(
+                "IF a AND b THEN NULL; ELSIF c THEN FOR x IN SELECT 1 WHERE d LOOP NULL; END LOOP; END IF; SELECT DISTINCT ON (e) 1 WHERE f INTO g;"
+            ),
+            ["a", "b", "c", "d", "f"]
+        );
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! is the judge, and nothing of it runs. `plugins/sdk/tests/released.rs` does this for `waybill-guest`.
 #![cfg(test)]
 
+mod host;
 mod store;
 
 use std::path::Path;
@@ -13,6 +14,11 @@ const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../host/src");
 #[allow(warnings, clippy::all, clippy::pedantic, clippy::restriction, reason = "generated code that is never run")]
 mod version_0_2_0 {
     include!("callers/waybill-0.2.0.rs");
+}
+
+#[allow(warnings, clippy::all, clippy::pedantic, clippy::restriction, reason = "generated code that is never run")]
+mod version_0_3_0 {
+    include!("callers/waybill-0.3.0.rs");
 }
 
 /// A module that is exported as a whole would also export whatever is added to it later.

@@ -220,6 +220,11 @@ def call(speller: Speller, path: str, *outer_generics: Json) -> str:
         if trait["path"].endswith(("Future", "Iterator")):
             output = trait["args"]["angle_bracketed"]["constraints"][0]["binding"]["equality"]["type"]
             suffix += ".await" if trait["path"].endswith("Future") else ".next().unwrap()"
+    own = [one for one in function["generics"]["params"] if "type" in one["kind"]]
+    names = [one["name"] for one in own if not one["kind"]["type"]["is_synthetic"]]
+    # The compiler cannot infer a type that is in neither an argument nor the result.
+    if any(f'"generic": "{name}"' not in json.dumps(function["sig"]) for name in names):
+        path += f"::<{', '.join(names)}>"
     body = f"let _: {speller.type(output)} = {path}({', '.join(arguments)}){suffix};"
     head = f"{'async ' * ('.await' in suffix)}fn call{generics}({', '.join(passed)}){conditions}"
     return f"const _: () = {{ {head} {{ {body} }} }};"

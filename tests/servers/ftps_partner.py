@@ -1,6 +1,7 @@
 """Starts an FTPS server of one of four makers on loopback, with a configuration as a partner would write it.
 
 Arguments: the port, the product, and any of `implicit`, `tls13` (nothing older) and `refusing` (existing files stay).
+pyftpdlib also takes `no-COMMAND`, which it then refuses, and Pure-FTPd takes `short`, with which it lists only five files.
 It serves the folder `files` to the user `ftp`, with the password in `password` and the certificate and key in `server.pem`.
 """
 
@@ -79,6 +80,7 @@ def pure_ftpd() -> list[str | Path]:
     subprocess.run(add, input=f"{password}\n{password}\n", text=True, check=True, stdout=subprocess.DEVNULL)
     login = ["--login", f"puredb:{own}/accounts.pdb", "--noanonymous", "--dontresolve", "--tls", "3"]
     place = ["--bind", f"127.0.0.1,{port}", "--pidfile", own / "pid", "--certfile", identity, "-f", "none"]
+    place += ["--limitrecursion", "5:5"] * ("short" in options)
     return [UNPACKED / "sbin/pure-ftpd", *login, *place, "--maxdiskusagepct", "100"]
 
 
@@ -93,6 +95,14 @@ def pyftpdlib() -> None:
         tls_control_required = tls_data_required = True
         auth_failed_timeout = 0.1
 
+        def pre_process_command(self, line: str, cmd: str, arg: str) -> None:
+            if f"no-{cmd}" in options:
+                self.respond("522 Use another protocol." if cmd == "EPSV" else "502 Not implemented.")
+            else:
+                super().pre_process_command(line, cmd, arg)
+
+    if "no-MLST" in options:
+        del Handler.proto_cmds["MLST"], Handler.proto_cmds["MLSD"]
     Handler.authorizer.add_user(USER, password, str(files), perm="elrdfmw")
     FTPServer(("127.0.0.1", int(port)), Handler).serve_forever()
 

@@ -1,43 +1,20 @@
 //! Our own parsers, on input that is put together at random from the pieces that mean something to them. Each is held
 //! against an independent judge, and a failure is shrunk. `make fuzz` runs the same for longer, with a new seed.
 
-use std::time::{Duration, Instant};
-
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use proptest::test_runner::{Config, RngSeed, TestCaseResult, TestRunner};
 use russh_sftp::protocol::Packet;
+use waybill_fuzz::{fuzz, text};
 use waybill_operations::jobs::search;
 use waybill_remote::sftp::normalise;
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::names::{NamePattern, Parts, check_name};
 use waybill_rules::job::verdict::acknowledgment::{AcknowledgmentBaseline, File, Reader};
 use waybill_source::{Queries, Query, Value};
-use waybill_tests::{Database, switch};
+use waybill_tests::Database;
 
 const PARTS: Parts<'static> = Parts { key: "ab", attempt: "b", final_name: "a/b.a" };
-
-#[expect(clippy::print_stdout, reason = "what a long run did")]
-fn fuzz<S: Strategy>(input: &S, holds: impl Fn(S::Value) -> TestCaseResult) -> anyhow::Result<()> {
-    let (first, time, began) =
-        (switch("FUZZ_SEED", 1)?, Duration::from_secs(switch("FUZZ_SECONDS", 0)?), Instant::now());
-    for seed in first..u64::MAX {
-        let config =
-            Config { cases: 1000, rng_seed: RngSeed::Fixed(seed), failure_persistence: None, ..Config::default() };
-        TestRunner::new(config).run(input, &holds).map_err(|error| anyhow::anyhow!("SEED={seed}: {error}"))?;
-        if began.elapsed() >= time {
-            println!("{},000 cases from SEED={first}", seed - first + 1);
-            break;
-        }
-    }
-    Ok(())
-}
-
-/// Up to so many of the pieces between the bars.
-fn text(pieces: &'static str, most: usize) -> impl Strategy<Value = String> {
-    vec(select(pieces.split('|').collect::<Vec<_>>()), 0..=most).prop_map(|pieces| pieces.concat())
-}
 
 fn string(bytes: &[u8]) -> Vec<u8> {
     [&u32::try_from(bytes.len()).unwrap().to_be_bytes(), bytes].concat()

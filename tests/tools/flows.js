@@ -387,6 +387,17 @@ export async function rows(page) {
   await sees(page, /skipped by/);
 }
 
+export async function balance(page) {
+  await page.goto('/partners/acme');
+  await act(page, 'Balance', {}, /1 older than a run looks back/);
+  await page.reload();
+  await press(page, 'List the owed rows');
+  await sees(page.getByRole('dialog'), 'a balance or a release');
+  await accessible(page);
+  await page.reload();
+  await act(page, 'Send the older rows', { Reason: 'It was entered late' }, /reaches back for 1 row/);
+}
+
 export async function answers(page) {
   await page.goto('/answers');
   await fitsEachScreen(page, 'answers');

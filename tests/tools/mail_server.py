@@ -1,6 +1,7 @@
 """Receives mail on loopback with aiosmtpd, reads it with Python's own parser, and prints a JSON line for each.
 
 It asks for STARTTLS with the key and certificate in mail.pem, and for the login waybill with the password "open sesame".
+It has no mailbox whose name begins with "gone".
 """
 
 import email
@@ -20,9 +21,16 @@ def tell(**line):
 
 
 class Handler:
-    async def handle_DATA(self, _server, _session, envelope):
+    async def handle_RCPT(self, _server, _session, envelope, address, _options):
+        if address.startswith("gone"):
+            return "550 No such mailbox"
+        envelope.rcpt_tos.append(address)
+        return "250 OK"
+
+    async def handle_DATA(self, _server, session, envelope):
         mail = email.message_from_bytes(envelope.content, policy=email.policy.default)
-        tell(to=envelope.rcpt_tos, subject=mail["subject"], type=mail.get_content_type(), text=mail.get_content())
+        form = {"greeting": session.host_name, "mime": mail["mime-version"], "type": mail.get_content_type()}
+        tell(to=envelope.rcpt_tos, subject=mail["subject"], text=mail.get_content(), **form)
         return "250 OK"
 
 

@@ -1,7 +1,7 @@
 """Receives webhooks and traces on loopback, reads them with their own projects' libraries, and prints JSON lines.
 
 /hangs never answers, /busy always asks to wait, and /slack and /teams take what a chat would. All but the first two fail
-while there is a file called "down".
+while there is a file called "down". Any GET is a heartbeat.
 """
 
 import json
@@ -22,6 +22,11 @@ def tell(**line):
 
 
 class Receiver(BaseHTTPRequestHandler):
+    def do_GET(self):
+        tell(heartbeat=self.path)
+        self.send_response(204)
+        self.end_headers()
+
     def do_POST(self):
         body, status = self.rfile.read(int(self.headers["content-length"])), 200
         if self.path == "/hangs":
@@ -48,8 +53,9 @@ class Receiver(BaseHTTPRequestHandler):
             tell(id=self.headers["webhook-id"], answered=status, **event)
         self.send_response(status)
         self.send_header("retry-after", "1")
-        self.send_header("content-length", "0")
         self.end_headers()
+        if status == 500:
+            self.wfile.write(b"rollup_error")
 
     def log_message(self, *_):
         pass

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 HEAD = """\
 -- The schema that the files in migrations/ lead to: first the tables, then the views, then the functions, each by name.
 --
--- `make prepare` generates this file. To change the schema, add a migration and run that command.
+-- `make prepare` generates this file. To change the schema, edit sql/ or add a migration, and run that command.
 -- The file is for reading. Only `waybill migrate` sets a database up, and it also inserts the rows of the `allowed_*` tables.
 """
 

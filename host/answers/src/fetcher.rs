@@ -15,6 +15,7 @@ use waybill_store::answers::fetching::{self, Round};
 use waybill_store::{Pool, StoreError};
 use waybill_uploads::Uploads;
 
+use crate::memory::FolderMemories;
 use crate::visit::Visit;
 use crate::{folder, reading};
 
@@ -32,6 +33,7 @@ pub struct AnswerFetcher {
     pub sessions: SessionCache,
     pub spool: Spool,
     pub uploads: Uploads,
+    pub memories: FolderMemories,
     /// Ends the rounds that are under way. What they have not finished is done again.
     pub stop: CancellationToken,
 }
@@ -84,7 +86,9 @@ impl AnswerFetcher {
         let served = self.registry.find(round.destination)?;
         let Self { pool, spool, uploads, .. } = self;
         let visit = Visit { pool, spool, uploads, served: &served, rules: served.destination.answer_rules()?, round };
-        let fetched = folder::fetch_new(&visit, &self.sessions).await;
+        let mut memory = self.memories.take(round.destination);
+        let fetched = folder::fetch_new(&visit, &self.sessions, &mut memory).await;
+        self.memories.put_back(round.destination, memory);
         // What was stored before a failure is read all the same.
         let read = reading::read_stored(&visit).await;
         fetched.and(read).err().map(|error| error.to_string())

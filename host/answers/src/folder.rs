@@ -12,15 +12,23 @@ use waybill_store::answers::fetching::{self, StoredContent};
 use waybill_store::{self as store, SessionSlot};
 
 use crate::error::RoundError;
+use crate::memory::FolderMemory;
 use crate::visit::Visit;
 
 /// The most answers that one listing takes.
 const MOST_LISTED: usize = 100_000;
 /// A new file is fetched only if it stays unchanged for this long, because the partner may still be writing it.
+/// A round waits no longer than this, also where the bundle asks for a longer time.
 const UNCHANGED_FOR: Duration = Duration::from_secs(1);
+/// After this time a round gives its session back, and leaves the other files to the next one.
+const LONGEST_ROUND: Duration = Duration::from_secs(10);
 const SESSION_WITHIN: Duration = Duration::from_mins(1);
 
-pub(crate) async fn fetch_new(visit: &Visit<'_>, sessions: &SessionCache) -> Result<(), RoundError> {
+pub(crate) async fn fetch_new(
+    visit: &Visit<'_>,
+    sessions: &SessionCache,
+    memory: &mut FolderMemory,
+) -> Result<(), RoundError> {
     let (destination, account) = (visit.round.destination, visit.served.destination.account());
     let slot = SessionSlot::wait(visit.pool, destination, SESSION_WITHIN).await?.ok_or(RoundError::NoFreeSession)?;
     let login = store::RefusedLogin { destination, attempt: None, began: Instant::now(), idle: sessions.idle_time() };
@@ -36,7 +44,7 @@ pub(crate) async fn fetch_new(visit: &Visit<'_>, sessions: &SessionCache) -> Res
             return Err(error.into());
         }
     };
-    let fetched = fetch_over(visit, &session).await;
+    let fetched = fetch_over(visit, &session, memory).await;
     if slot.is_limited() {
         session.close().await;
     } else {
@@ -46,20 +54,40 @@ pub(crate) async fn fetch_new(visit: &Visit<'_>, sessions: &SessionCache) -> Res
     fetched
 }
 
-async fn fetch_over(visit: &Visit<'_>, session: &Session) -> Result<(), RoundError> {
+async fn fetch_over(visit: &Visit<'_>, session: &Session, memory: &mut FolderMemory) -> Result<(), RoundError> {
     let (pattern, folder) = (visit.rules.name.clone(), visit.rules.name.folder());
-    let listed = session.list(folder, visit.rules.name.prefix(), MOST_LISTED, move |name| pattern.matches(name)).await;
+    let old = memory.old_names(visit.round.was_requested);
+    let listed = session
+        .list(folder, visit.rules.name.prefix(), MOST_LISTED, move |name| pattern.matches(name) && !old.contains(name))
+        .await;
     let mut files = listed.map_err(|error| RoundError::Listing { folder: folder.to_owned(), error })?;
     let mut result = if files.len() < MOST_LISTED { Ok(()) } else { Err(RoundError::TooMany(MOST_LISTED)) };
     files.retain(|file| file.kind != "directory");
     files.sort_by(|one, other| (one.modified, &one.name).cmp(&(other.modified, &other.name)));
     let new = fetching::note_listing(visit.pool, visit.round, &visit.rules.digest, &files).await?;
-    if !new.places.is_empty() {
-        tokio::time::sleep(UNCHANGED_FOR).await;
+    let new_files: Vec<_> = new.places.iter().filter_map(|place| files.get(usize::try_from(*place).ok()?)).collect();
+    memory.note_new(&new_files);
+    if session.asks_about_each_listed_file() {
+        memory.note_old(&files);
     }
-    let new_files = new.places.iter().filter_map(|place| files.get(usize::try_from(*place).ok()?));
+    let unchanged_for = visit
+        .served
+        .bundle
+        .manifest
+        .answers()
+        .and_then(|terms| terms.unchanged_seconds)
+        .map_or(UNCHANGED_FOR, Duration::from_secs);
+    let (began, mut has_fetched) = (Instant::now(), false);
     // The answers of one listing follow each other in the order of the partner's own times.
-    for (file, order) in new_files.zip(0..) {
+    for (file, order) in new_files.into_iter().zip(0..) {
+        let wait = unchanged_for.saturating_sub(memory.unchanged_since(file).elapsed());
+        if wait > UNCHANGED_FOR || (has_fetched && began.elapsed() > LONGEST_ROUND) {
+            fetching::go_on_after(visit.pool, visit.round, wait).await?;
+            break;
+        }
+        if !wait.is_zero() {
+            tokio::time::sleep(wait).await;
+        }
         let content = match download(visit, session, file).await {
             Ok(Download::Changing) => continue,
             Ok(Download::TooLarge) => None,
@@ -76,6 +104,7 @@ async fn fetch_over(visit: &Visit<'_>, session: &Session) -> Result<(), RoundErr
             }
             Err(error) => return Err(error),
         };
+        has_fetched = true;
         let listed_at = new.listed_at + Duration::from_micros(order);
         fetching::add_answer(visit.pool, visit.round, file, listed_at, content.as_ref()).await?;
         if let Some(content) = content {

@@ -7,7 +7,10 @@
 mod error;
 mod fetcher;
 mod folder;
+mod memory;
+mod other_kinds;
 mod reading;
 mod visit;
 
 pub use fetcher::AnswerFetcher;
+pub use memory::FolderMemories;

@@ -1,5 +1,6 @@
 //! Has the reader read each stored answer, and records the findings while it does.
 
+use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 use waybill_plugin::{AnswerError, AnswerReading};
 use waybill_rules::answers::{AnswerResult, Finding, Subject, TieBy};
@@ -10,6 +11,7 @@ use waybill_store::rows::records;
 use waybill_uploads::UploadError;
 
 use crate::error::RoundError;
+use crate::other_kinds;
 use crate::visit::Visit;
 
 /// How many findings one statement records.
@@ -28,6 +30,7 @@ pub(crate) async fn read_stored(visit: &Visit<'_>) -> Result<(), RoundError> {
 
 async fn read_one(visit: &Visit<'_>, answer: &UnreadAnswer) -> Result<(), RoundError> {
     let Some(reading) = reading::begin(visit.pool, answer.id, visit.rules).await? else { return Ok(()) };
+    let mut content = None;
     let end = match &answer.content {
         None => ReadingEnd::Unreadable {
             why: format!(
@@ -36,7 +39,7 @@ async fn read_one(visit: &Visit<'_>, answer: &UnreadAnswer) -> Result<(), RoundE
             ),
         },
         Some(upload) => match visit.uploads.fetch(visit.pool, upload, visit.spool).await {
-            Ok(file) => read_file(visit, reading, &answer.name, file).await?,
+            Ok(file) => read_file(visit, reading, &answer.name, content.insert(file).clone()).await?,
             Err(UploadError::Lost) => ReadingEnd::Unreadable {
                 why: "Our copy is missing or damaged. Ask the partner to write the answer again.".to_owned(),
             },
@@ -52,6 +55,24 @@ async fn read_one(visit: &Visit<'_>, answer: &UnreadAnswer) -> Result<(), RoundE
             }
         }
     }
+    match (end, content) {
+        (ReadingEnd::Read { .. }, Some(whole)) => retire_beginnings(visit, answer, &whole).await,
+        _ => Ok(()),
+    }
+}
+
+/// Dismisses the copies that were fetched while the partner was still writing this answer.
+async fn retire_beginnings(visit: &Visit<'_>, answer: &UnreadAnswer, whole: &SpoolFile) -> Result<(), RoundError> {
+    const BLOCK_BYTES: usize = 1 << 20;
+    for shorter in reading::shorter_answers(visit.pool, answer.id).await? {
+        let (mut beginning, length) = (Sha256::new(), usize::try_from(shorter.bytes).unwrap_or_default());
+        for offset in (0..length).step_by(BLOCK_BYTES) {
+            beginning.update(whole.read_at(offset as u64, BLOCK_BYTES.min(length - offset)).await?);
+        }
+        if beginning.finalize().as_slice() == shorter.sha256 {
+            reading::retire_incomplete(visit.pool, shorter.id, answer.id).await?;
+        }
+    }
     Ok(())
 }
 
@@ -62,12 +83,15 @@ async fn read_file(visit: &Visit<'_>, reading: Reading, name: &str, file: SpoolF
     let (sender, receiver) = mpsc::channel(2);
     let served = visit.served;
     let (read, recorded) = tokio::join!(
-        served.bundle.read_answer(&served.destination, name, file, visit.spool, sender),
+        served.bundle.read_answer(&served.destination, name, file.clone(), visit.spool, sender),
         recorder.record_all(receiver)
     );
     recorded?;
     match read {
         Ok(AnswerReading { is_answer, reader_digest, signed_by, was_encrypted }) => {
+            if !is_answer && let Some(why) = other_kinds::why_it_matters(visit, file, &recorder.secret).await? {
+                return Ok(ReadingEnd::Unreadable { why });
+            }
             if is_answer && recorder.next_number == 0 {
                 recorder.record(vec![without_statements(visit)]).await?;
             }
@@ -125,7 +149,17 @@ impl Recorder<'_> {
 
     fn convert(&mut self, finding: Finding) -> RecordedFinding {
         let Finding { delivery, subject, code, result, reason } = finding;
+        let counted = match subject {
+            // Where the builder joins rows, the partner rightly counts fewer than the file had.
+            Subject::Total(rows) | Subject::Count(rows) if !self.visit.served.bundle.manifest.merges_rows() => {
+                Some(rows)
+            }
+            Subject::Count(rows) if result != AnswerResult::Accepted => Some(rows),
+            _ => None,
+        };
         let (subject, digest, words) = match subject {
+            Subject::Count(_) => ("count", None, None),
+            Subject::Total(_) => ("total", None, None),
             Subject::File => ("file", None, None),
             Subject::Row(words) => ("row", Some(self.secret.key(words.iter().map(String::as_str))), Some(words)),
             Subject::Group(word) => ("group", Some(self.secret.key([GROUP_MARK, word.as_str()])), Some(vec![word])),
@@ -141,6 +175,7 @@ impl Recorder<'_> {
             subject,
             digest,
             words: words.filter(|_| is_shown),
+            counted,
             result,
             code,
             reason: reason.filter(|_| is_shown),

@@ -5,8 +5,8 @@ use waybill_operations::OperationError;
 use crate::operation::{Endpoint, Result};
 use crate::requests::{
     access, answers, audit, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads,
-    kept_files, notifications, outbox, overview, owed, partners, periods, replacements, resends, rows, schedules,
-    serial,
+    kept_files, notifications, outbox, overview, owed, owed_rows, partners, periods, replacements, resends, rows,
+    schedules, serial,
 };
 use crate::route::Limiting::{ByFilter, BySubject, NotNeeded};
 
@@ -18,6 +18,7 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<job_changes::EditJob>().limited(BySubject),
     Endpoint::of::<holds::ApproveJob>().limited(BySubject),
     Endpoint::of::<holds::ReleaseTurn>().limited(BySubject),
+    Endpoint::of::<holds::GiveUpJob>().limited(BySubject),
     Endpoint::of::<job_changes::CancelJob>().limited(BySubject),
     Endpoint::of::<bulk::CancelJobs>().limited(ByFilter),
     Endpoint::of::<owed::DismissJobs>().limited(ByFilter),
@@ -52,6 +53,10 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<rows::SkipRows>().limited(BySubject),
     Endpoint::of::<rows::ReleaseRows>().limited(BySubject),
     Endpoint::of::<rows::ConfirmRows>().limited(BySubject),
+    Endpoint::of::<owed_rows::BalanceRows>().limited(BySubject),
+    Endpoint::of::<owed_rows::DecideBalancedRows>().limited(BySubject),
+    Endpoint::of::<owed_rows::ListOwedRows>().limited(BySubject),
+    Endpoint::of::<owed_rows::LookUpRows>().limited(BySubject),
     Endpoint::of::<answers::ListAnswersOfJob>().limited(BySubject),
     Endpoint::of::<answers::ListRefusedRows>().limited(BySubject),
     Endpoint::of::<answers::ListAnswers>().limited(BySubject),

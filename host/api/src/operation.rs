@@ -40,6 +40,8 @@ pub struct Caller {
     /// A token or a sign-in proves the name. A name that was typed after `--as` proves nothing, also if it came with a link.
     #[serde(default)]
     pub is_identified: bool,
+    /// The id of that token or sign-in.
+    pub token: Option<uuid::Uuid>,
     pub grants: Grants,
     pub origin: String,
     pub request_id: String,

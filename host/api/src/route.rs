@@ -33,6 +33,8 @@ pub struct Route {
     pub gives_file: bool,
     /// True of a read that is recorded in the audit, as every change is.
     pub audited: bool,
+    /// True of a `POST` that changes nothing.
+    pub only_reads: bool,
     /// The largest body of a request, unless that is a file.
     pub most_body_bytes: usize,
 }
@@ -86,6 +88,7 @@ impl Route {
             takes_file: false,
             gives_file: false,
             audited: false,
+            only_reads: false,
             most_body_bytes: Self::SMALL_BODY_BYTES,
         }
     }
@@ -98,11 +101,12 @@ impl Route {
     }
 
     pub fn has_json_body(&self) -> bool {
-        self.writes() && !self.takes_file
+        self.method != "GET" && !self.takes_file
     }
 
+    /// A read whose input is too long for a URL is posted too.
     pub fn writes(&self) -> bool {
-        self.method != "GET"
+        self.method != "GET" && !self.only_reads
     }
 
     /// The fields that are part of the path.

@@ -31,9 +31,17 @@ pub async fn issue_link(
     proves_name: bool,
     grants: &Grants,
     by: &str,
+    obtained_with: Option<Uuid>,
 ) -> Result<(String, Timestamp), StoreError> {
-    let link =
-        NewToken { name, kind: TokenKind::Link, proves_name, grants, by, lasts: std::time::Duration::from_hours(1) };
+    let link = NewToken {
+        name,
+        kind: TokenKind::Link,
+        proves_name,
+        grants,
+        by,
+        obtained_with,
+        lasts: std::time::Duration::from_hours(1),
+    };
     let issued = issue(pool, &link).await?;
     Ok((format!("/login/link?token={}", issued.token), issued.expires_at))
 }

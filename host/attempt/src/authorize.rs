@@ -93,7 +93,14 @@ async fn check_and_authorize(
         server_check::try_parts(context, record, session, &expected.name).await?;
     }
     let prepared = PreparedDelivery { file, handed, expected, names, location, proof };
-    try_plugin_baseline(context, session, &prepared).await?;
+    let tried = try_plugin_baseline(context, session, &prepared).await;
+    // After cutoff 2 the job could no longer return to the queue.
+    if context.destination.account().asked_wait().is_some() {
+        return Err(AttemptEnd::Released(ReleaseReason::LookFailed {
+            why: "The server has asked us to wait.".to_owned(),
+        }));
+    }
+    tried?;
     let authorized = authorize(context, record, &prepared).await;
     reused_name::wait_if_taken_meanwhile(record, &prepared.location, holder.as_ref(), authorized).await?;
     Ok(prepared)

@@ -14,6 +14,8 @@ use super::later_look::plugin_reader;
 use super::record::{AttemptEnd, AttemptRecord, DeliveryResult};
 use super::{acknowledgments, name_check, old_acknowledgment};
 
+const MOST_ASKED_WAITS: usize = 3;
+
 /// The recorded baseline, and what it allows.
 pub(super) struct Baseline {
     pub look: Listing,
@@ -36,7 +38,15 @@ pub(super) async fn take(
     // If the history is unreadable, no file under the final name is recognized as ours, which is the cautious choice.
     let history = name_check::history(context, record, &prepared.location).await;
     let (history, unread) = history.map_or_else(|why| (KeyHistory::unreadable(), Some(why)), |read| (read, None));
-    let seen = name_check::check(context, record, session, &prepared.expected.name, &history).await;
+    let check = || Box::pin(name_check::check(context, record, session, &prepared.expected.name, &history));
+    let mut seen = check().await;
+    // The job can no longer return to the queue, so the attempt itself waits for a server that asks for that.
+    for _ in 0..MOST_ASKED_WAITS {
+        if seen.decision != SendDecision::CannotTell || !context.destination.account().sit_out_asked_wait().await {
+            break;
+        }
+        seen = check().await;
+    }
     let acknowledgments = acknowledgments::list_existing(context, session, &prepared.names).await;
     let never_stopped = CancellationToken::new();
     let reader = plugin_reader(session, &prepared.names, &context.bundle.manifest.contract)

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use waybill_plugin::{BuiltDelivery, OutgoingFile, RedactionSet, build_delivery};
+use waybill_plugin::{BuiltDelivery, OutgoingFile, RedactionSet, SourceWatch, build_delivery};
 use waybill_rules::export_size::Size;
 use waybill_rules::job::status::FailureReason;
 use waybill_spool::SpoolFile;
@@ -56,12 +56,26 @@ async fn build(
 ) -> Result<BuiltDelivery, AttemptEnd> {
     let AttemptContext { bundle, destination, job, stop, resources } = context;
     let filter = unless_stopped(context, record.begin_rows(destination, &job.scope, &resources.spool)).await?;
-    let filtered = filter.as_ref().map(|filter| filter.apply(destination));
-    let destination = filtered.as_ref().unwrap_or(destination);
-    let built = Box::pin(build_delivery(bundle, destination, job, &resources.spool, wants_digest, stop.token())).await;
-    let cause = |error| filter.iter().fold(error, |error, filter| filter.cause(error));
-    let built = built.map_err(|error| call_failed(context, "building", cause(error)))?;
-    record.finish_rows().await?;
+    let watch = SourceWatch::default();
+    let watched = watch.apply(destination, job.created_at);
+    let build = |from| {
+        Box::pin(async move { build_delivery(bundle, &from, job, &resources.spool, wants_digest, stop.token()).await })
+    };
+    let built = match &filter {
+        Some(filter) => {
+            Box::pin(unless_stopped(context, async {
+                Ok(filter.build(&watched, bundle.manifest.limits.build(), build).await)
+            }))
+            .await?
+        }
+        None => build(watched).await,
+    };
+    record.note_sources(&watch.seen(), built.is_ok()).await?;
+    let built = built.map_err(|error| call_failed(context, "building", error))?;
+    let merges_rows = bundle.manifest.merges_rows();
+    record
+        .finish_rows(built.files.iter().filter_map(|one| one.rows).reduce(u64::saturating_add).filter(|_| !merges_rows))
+        .await?;
     for one in &built.files {
         tracing::info!(job = %job.id, attempt = %job.attempt, rows = one.rows.unwrap_or(0), bytes = one.file.bytes(), "file built");
     }
@@ -81,7 +95,7 @@ async fn admit_and_keep(
     };
     let overwrites = context.bundle.manifest.contract.overwrites_last.is_some()
         || context.job.replacement.as_ref().is_some_and(|one| one.overwrite_agreed);
-    record.admit(size, overwrites).await?;
+    record.admit(size, built.member_sizes.clone(), overwrites).await?;
     unless_stopped(context, record.note_references(&built)).await?;
     if may_keep || built.files.iter().any(|one| one.member.is_some()) {
         // A name that cannot be used fails the job now, before a person approves it or the first file of a set leaves.

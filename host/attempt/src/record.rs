@@ -42,8 +42,17 @@ pub trait AttemptRecord: Fence + Journal {
         Box::pin(async { Ok(None) })
     }
 
-    /// Records that the build has taken all its rows.
-    fn finish_rows(&self) -> BoxFuture<'_, Result<(), AttemptEnd>> {
+    /// Records what the build has noticed about its sources. It ends the attempt if the job must wait because of them.
+    fn note_sources<'a>(
+        &'a self,
+        _: &'a waybill_plugin::SeenSources,
+        _is_built: bool,
+    ) -> BoxFuture<'a, Result<(), AttemptEnd>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Records that the build has taken all its rows. `reported` is the builder's count, unless it merges rows.
+    fn finish_rows(&self, _reported: Option<u64>) -> BoxFuture<'_, Result<(), AttemptEnd>> {
         Box::pin(async { Ok(()) })
     }
 
@@ -79,7 +88,12 @@ pub trait AttemptRecord: Fence + Journal {
     }
 
     /// Checks that an export of this size may be sent now.
-    fn admit(&self, _: waybill_rules::export_size::Size, _overwrites: bool) -> BoxFuture<'_, Result<(), AttemptEnd>> {
+    fn admit(
+        &self,
+        _: waybill_rules::export_size::Size,
+        _: waybill_rules::export_size::MemberSizes,
+        _overwrites: bool,
+    ) -> BoxFuture<'_, Result<(), AttemptEnd>> {
         Box::pin(async { Ok(()) })
     }
 

@@ -39,7 +39,14 @@ pub(super) async fn wait_if_taken_meanwhile<T>(
                         If a restore has forgotten a later delivery, `waybill job adopt` accepts its file.";
             failed(reason, format!("{cause} The name was last used by {}. {rule}", describe(&holder)))
         }
-        None => failed(reason, cause),
+        None if location.reused || !cause.contains("the host found") => failed(reason, cause),
+        None => match record.name_holder(location).await? {
+            Some(holder) => failed(
+                reason,
+                format!("{} already has the final name {:?}. {cause}", describe(&holder), location.last_part),
+            ),
+            None => failed(reason, cause),
+        },
     })
 }
 

@@ -2,11 +2,11 @@
 
 use maud::{Markup, html};
 use serde_json::{Map, Value};
-use waybill_api::requests::{access, bulk, job_changes, kept_files, partners, periods, resends};
+use waybill_api::requests::{access, bulk, job_changes, kept_files, owed_rows, partners, periods, resends};
 use waybill_api::{ENDPOINTS, Operation, Route};
 use waybill_operations::jobs::kept::Previews;
 use waybill_operations::partners::Preview;
-use waybill_operations::{OperationError, words};
+use waybill_operations::{OperationError, row_words, words};
 use waybill_rules::schedule::PERIOD;
 use waybill_rules::zone::Zone;
 use waybill_store::Timestamp;
@@ -21,7 +21,11 @@ use crate::widgets::{copyable, findings};
 /// Performs the action, and returns the result to show in the form. A refusal is shown like any other result.
 pub async fn perform(visit: &Visit<'_>, name: &str, key: String, file: Option<Content>) -> String {
     let performed = async {
-        let is_action = |route: &Route| route.writes() || route.name == kept_files::PreviewKeptFile::ROUTE.name;
+        let is_action = |route: &Route| {
+            route.writes()
+                || route.only_reads
+                || [kept_files::PreviewKeptFile::ROUTE.name, owed_rows::ListOwedRows::ROUTE.name].contains(&route.name)
+        };
         let route =
             ENDPOINTS.iter().map(|endpoint| &endpoint.route).find(|route| route.name == name && is_action(route));
         let route = route.ok_or_else(|| OperationError::invalid("there is no such action"))?;
@@ -63,7 +67,11 @@ fn input(visit: &Visit<'_>, route: &Route) -> Result<Map<String, Value>> {
             _ if name.starts_with("jobs.") => drop(jobs.insert(name.replacen("jobs.", "", 1), value.into())),
             ("roles", _) => roles.push(value),
             ("destinations", _) => destinations.push(value),
-            ("file_removed" | "build_anew" | "started_again" | "exactly" | "dry_run", _) => {
+            (
+                "file_removed" | "build_anew" | "started_again" | "exactly" | "all" | "anyway" | "and_earlier"
+                | "dry_run",
+                _,
+            ) => {
                 input.insert(name.to_owned(), true.into());
             }
             ("expires_in_seconds" | "last", _) => {
@@ -109,6 +117,15 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
         cancellations(visit, field("sentence"), &serde_json::from_value(answer.clone())?)
     } else if let Some(answers) = answer.get("answers").and_then(Value::as_array) {
         each_answer(visit, field("sentence"), answers)
+    } else if route.name == owed_rows::ListOwedRows::ROUTE.name {
+        let owed: owed_rows::OwedRows = serde_json::from_value(answer.clone())?;
+        html! { p { (field("sentence")) } (table_of(row_words::OWED_COLUMNS, owed.rows.iter().map(row_words::owed_cells))) }
+    } else if route.name == owed_rows::LookUpRows::ROUTE.name {
+        let found: owed_rows::LookedUpRows = serde_json::from_value(answer.clone())?;
+        table_of(row_words::LOOKED_UP_COLUMNS, found.rows.iter().map(row_words::looked_up_cells))
+    } else if route.name == owed_rows::BalanceRows::ROUTE.name {
+        let is_even = field("outcome") == "Balanced";
+        html! { div.note.good[is_even].warn[!is_even] { @for line in field("sentence").lines() { p { (prose(visit, line)) } } } }
     } else if route.name == partners::PreviewFile::ROUTE.name {
         preview(visit, &serde_json::from_value(answer.clone())?)
     } else if route.name == kept_files::PreviewKeptFile::ROUTE.name {
@@ -134,6 +151,10 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
             @if route.name == resends::ResendJob::ROUTE.name { p { a href=(visit.job_link(field("job"))) { "Open the resend" } } }
         }
     })
+}
+
+fn table_of<const N: usize>(columns: [&'static str; N], rows: impl Iterator<Item = [String; N]>) -> Markup {
+    Table::new(columns, rows.map(|row| row.map(|text| Cell::text(&text)))).markup("")
 }
 
 /// Lists the result for each job, beginning with the jobs that may still be sent.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use uuid::Uuid;
-use waybill_remote::ConnectError;
+use waybill_remote::{Account, ConnectError};
 use waybill_store::{self as store, Pool};
 use waybill_telemetry::log::error_chain;
 
@@ -48,6 +48,15 @@ impl DestinationHealth {
         if let Err(error) = store::pause_destination(&self.pool, destination, job).await {
             tracing::warn!(%destination, error = error_chain(&error), "could not record that the destination is unreachable");
         }
+    }
+
+    /// Makes all hosts wait for as long as the server has asked this one to. Returns false if it has not asked.
+    pub async fn share_asked_wait(&self, destination: Uuid, account: &Account) -> bool {
+        let Some(wait) = account.asked_wait() else { return false };
+        if let Err(error) = store::pause_as_asked(&self.pool, destination, wait).await {
+            tracing::warn!(%destination, error = error_chain(&error), "could not record that the server has asked us to wait");
+        }
+        true
     }
 
     pub async fn mark_reachable(&self, destination: Uuid) {

@@ -1,5 +1,5 @@
-//! Keeps a worker from building a job that its bundle does not fit. It must have the `row_key` that is in force, and for a
-//! scheduled job also the job's queries and its schedule.
+//! Keeps a worker from building a job that its bundle does not fit. It must have the `row_key` and the receiver that are
+//! in force, and for a scheduled job also the job's queries and its schedule.
 
 use std::time::Duration;
 
@@ -28,6 +28,12 @@ pub(crate) async fn choose_host(
     facts: &PolicyFacts,
     served: Option<&ServedDestination>,
 ) -> Result<HostChoice, StoreError> {
+    let version = served.map(|one| one.destination.version());
+    let is_misdirected = version.is_some_and(|own| facts.conditions.keyed.misdirected_versions.contains(&own.digest));
+    if is_misdirected && facts.conditions.too_late().is_none() {
+        tracing::debug!(%job, "the job is left to a host with the address that is in force");
+        return Ok(HostChoice::Elsewhere(soon()));
+    }
     // A kept file needs no query, and its scope was judged before it was built.
     if let Some(served) = served.filter(|_| facts.conditions.fixed_file().is_some()) {
         return Ok(HostChoice::Here(Some(Box::new(DestinationRules {
@@ -35,7 +41,6 @@ pub(crate) async fn choose_host(
             ..served.destination.rules.clone()
         }))));
     }
-    let version = served.map(|one| one.destination.version());
     let has_other_keys = version.is_some_and(|own| !facts.conditions.keyed.are_met_by(&own.rows, &own.query_digest));
     if has_other_keys && facts.conditions.too_late().is_none() {
         tracing::debug!(%job, "the job is left to a host with the row_key that is in force");

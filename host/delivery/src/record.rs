@@ -21,9 +21,9 @@ use waybill_attempt::{
     AttemptEnd, AttemptRecord, Authorization, EarlierAttempt, FilePlan, FinalNameLocation, KnownServer, LastWrite,
     RecordError, SetMember,
 };
-use waybill_plugin::{BuiltDelivery, Destination, JobInputs, RowFilter};
+use waybill_plugin::{BuiltDelivery, Destination, JobInputs, RowFilter, SeenSources};
 use waybill_remote::{CheckResult, Journal, ServerFacts};
-use waybill_rules::export_size::Size;
+use waybill_rules::export_size::{MemberSizes, Size};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Acknowledged, Answer, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::FileFacts;
@@ -85,6 +85,7 @@ pub struct JobRecord {
     pub retries: RetrySettings,
     pub lease: LeaseHandle,
     pub health: DestinationHealth,
+    pub account: waybill_remote::Account,
     /// The destination was unreachable at the claim, so a recorded outcome marks it as ready again.
     pub was_unreachable: AtomicBool,
     /// This is also how long a statement is repeated while the database is unavailable.
@@ -104,8 +105,8 @@ pub struct JobRecord {
     pub encrypts: bool,
     /// Why the export is too small to leave without an approval, where its file is kept for that.
     pub too_small: std::sync::OnceLock<String>,
-    /// The store for kept files failed, so the job is tried again only after a delay.
-    pub waits_for_store: AtomicBool,
+    /// The store for kept files failed or a replica lags, so the job is tried again only after a delay.
+    pub needs_delay: AtomicBool,
     pub rows: std::sync::OnceLock<Option<u64>>,
     /// It is set once the build has begun, if a query has a `row_key`.
     pub taken_rows: std::sync::OnceLock<waybill_rows::TakenRows>,
@@ -150,8 +151,12 @@ impl AttemptRecord for JobRecord {
         Box::pin(self.begin_batches(destination, scope, spool))
     }
 
-    fn finish_rows(&self) -> BoxFuture<'_, Result<(), AttemptEnd>> {
-        Box::pin(self.finish_batches())
+    fn note_sources<'a>(&'a self, seen: &'a SeenSources, is_built: bool) -> BoxFuture<'a, Result<(), AttemptEnd>> {
+        Box::pin(self.record_sources(seen, is_built))
+    }
+
+    fn finish_rows(&self, reported: Option<u64>) -> BoxFuture<'_, Result<(), AttemptEnd>> {
+        Box::pin(self.finish_batches(reported))
     }
 
     fn note_references<'a>(&'a self, built: &'a BuiltDelivery) -> BoxFuture<'a, Result<(), AttemptEnd>> {
@@ -189,8 +194,8 @@ impl AttemptRecord for JobRecord {
         Box::pin(self.keep_files(built))
     }
 
-    fn admit(&self, size: Size, overwrites: bool) -> BoxFuture<'_, Result<(), AttemptEnd>> {
-        Box::pin(self.admit_export(size, overwrites))
+    fn admit(&self, size: Size, members: MemberSizes, overwrites: bool) -> BoxFuture<'_, Result<(), AttemptEnd>> {
+        Box::pin(self.admit_export(size, members, overwrites))
     }
 
     fn not_after(&self) -> BoxFuture<'_, Option<tokio::time::Instant>> {
@@ -199,7 +204,7 @@ impl AttemptRecord for JobRecord {
 
     fn authorize<'a>(&'a self, expected: &'a FileFacts, place: &'a FinalNameLocation) -> BoxFuture<'a, Authorization> {
         Box::pin(async move {
-            let delivery = store::Delivery {
+            let delivery = store::FileToAuthorize {
                 job: self.job,
                 attempt: self.attempt,
                 expected: expected.clone(),
@@ -319,10 +324,8 @@ impl AttemptRecord for JobRecord {
         &'a self,
         place: &'a FinalNameLocation,
     ) -> BoxFuture<'a, Result<Option<NameHolder>, RecordError>> {
-        let place = final_place(place);
-        Box::pin(async move {
-            self.with_retries(|| store::name_holder(&self.pool, self.job, place)).await.map_err(record_error)
-        })
+        let read = move || store::name_holder(&self.pool, self.job, final_place(place), place.reused);
+        Box::pin(async move { self.with_retries(read).await.map_err(record_error) })
     }
 
     /// A resend cannot wait, because its name also becomes free when the partner takes the file that it repeats.

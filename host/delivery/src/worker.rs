@@ -347,7 +347,9 @@ impl WakeupHandler {
             Err((Remedy::Person, why)) => self.health.mark_needs_attention(destination.id, &why).await,
             Err((Remedy::Reachable | Remedy::AnotherAttempt, why)) => {
                 tracing::info!(destination = %destination.id, why, "the destination still cannot be reached; its jobs wait");
-                self.health.mark_unreachable(destination.id, job).await;
+                if !self.health.share_asked_wait(destination.id, &destination.account()).await {
+                    self.health.mark_unreachable(destination.id, job).await;
+                }
             }
         }
         false
@@ -411,6 +413,7 @@ impl WakeupHandler {
             original: job.replacement.as_ref().map(|replacement| replacement.original),
             destination: job.destination,
             checked: destination.digests.checked.clone(),
+            account: destination.account(),
             contract: bundle.manifest.contract.clone(),
             retries: self.retries.clone(),
             lease,
@@ -421,7 +424,7 @@ impl WakeupHandler {
             keeping: facts.conditions.keeping.with(destination.version().keeping),
             encrypts: destination.encrypts(),
             too_small: std::sync::OnceLock::new(),
-            waits_for_store: false.into(),
+            needs_delay: false.into(),
             rows: std::sync::OnceLock::new(),
             taken_rows: std::sync::OnceLock::new(),
             is_late: false.into(),

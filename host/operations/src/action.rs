@@ -38,6 +38,28 @@ pub enum Action {
     Cancel(JobRef),
     /// Says that nobody needs to act on a file that was not delivered.
     Dismiss(JobRef),
+    /// Ends a delivery, so that nothing of it leaves or blocks.
+    GiveUp {
+        #[serde(flatten)]
+        job: JobRef,
+        /// The person must say what becomes of its rows.
+        has_rows: bool,
+    },
+    /// Lets all rows of a job's file leave again.
+    ReleaseRows {
+        #[serde(flatten)]
+        job: JobRef,
+        destination: Uuid,
+    },
+    /// Says what a change of the receiver or the source means for the record of rows.
+    AnswerQuestion {
+        tenant: Uuid,
+        destination: Uuid,
+    },
+    ListOwedRows {
+        tenant: Uuid,
+        destination: Uuid,
+    },
     /// Lets a kept file or a small export leave, or a scheduled job use a changed query.
     Approve {
         #[serde(flatten)]
@@ -135,6 +157,10 @@ pub enum Input {
     OverwriteAgreement,
     FileRemoved,
     Checksum,
+    /// What becomes of the rows of a delivery that is given up.
+    Rows,
+    /// The person's word that they want what Waybill warns of.
+    Anyway,
     /// The name of one file of a set.
     FileOfSet,
     /// The person's name, for the record.
@@ -151,13 +177,21 @@ impl Action {
             | Self::ListJobs { .. }
             | Self::ListDestinations { .. }
             | Self::AcceptLoss => Vec::new(),
-            Self::Look(_) | Self::StartNow { .. } | Self::ResumeDestination { .. } | Self::CheckServer { .. } => {
+            Self::GiveUp { has_rows: true, .. } => vec![Input::Rows, Input::Reason, Input::Actor],
+            Self::ListOwedRows { .. }
+            | Self::Look(_)
+            | Self::StartNow { .. }
+            | Self::ResumeDestination { .. }
+            | Self::CheckServer { .. } => {
                 vec![Input::Actor]
             }
             Self::Approve { by_second_person: true, .. } => vec![Input::Reason],
             Self::Edit { .. } => vec![Input::Scope, Input::Actor],
             Self::Cancel(_)
             | Self::Dismiss(_)
+            | Self::AnswerQuestion { .. }
+            | Self::GiveUp { .. }
+            | Self::ReleaseRows { .. }
             | Self::Approve { .. }
             | Self::ReleaseTurn(_)
             | Self::Adopt(_)

@@ -43,6 +43,12 @@ fn known_part(action: &Action) -> String {
             format!("{} --checksum {checksum}", on("approve", job))
         }
         Action::ReleaseTurn(job) => on("release", job),
+        Action::GiveUp { job, .. } => on("give-up", job),
+        Action::ReleaseRows { job, .. } => format!("row release --job {}", job.id),
+        Action::ListOwedRows { tenant, destination } => format!("row owed {destination} --tenant {tenant}"),
+        Action::AnswerQuestion { tenant, destination } => {
+            format!("row confirm {destination} --tenant {tenant} --answer YES_OR_NO")
+        }
         Action::Adopt(job) => on("adopt", job),
         Action::Resend(job) => on("resend", job),
         Action::ReleaseRefusedRows { job, .. } => format!("row release --job {} --refused", job.id),
@@ -97,6 +103,8 @@ const fn option(input: Input) -> (&'static str, &'static str) {
         Input::FileRemoved => ("--file-removed", ""),
         Input::Checksum => ("--checksum", "SHA256"),
         Input::FileOfSet => ("--file", "NAME"),
+        Input::Rows => ("--rows", "OWED_HELD_OR_WRITTEN-OFF"),
+        Input::Anyway => ("--anyway", ""),
         Input::Actor => ("--as", "YOU"),
     }
 }

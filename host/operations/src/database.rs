@@ -220,14 +220,13 @@ fn line_of_rows(rows: &RowsInHold) -> AutomationLine {
     let destination = &rows.destination_name;
     let text = match rows.waits_because {
         None => format!("The record of rows of {destination} goes on."),
+        Some(why) if why.is_question() => format!("The record of rows of {destination} waits. {}", why.sentence()),
         Some(why) => {
-            let lacking = match why {
-                RowsWait::Restored => "in the time that was lost",
-                RowsWait::EarlierFiles => "before it had this row_key",
-            };
+            let lacking =
+                if why == RowsWait::Restored { "in the time that was lost" } else { "before it had this row_key" };
             format!(
                 "The record of rows of {destination} waits for `waybill row confirm {destination} --reason WORDS`, and so do its jobs. \
-                 First add the rows that left {lacking} with `waybill row skip`, or they leave again."
+                 First add the rows that left {lacking} with `waybill row skip {destination} --keys FILE`, or they leave again."
             )
         }
     };

@@ -13,6 +13,7 @@ use waybill_rules::keeping::KeepingRules;
 use waybill_rules::policy::DestinationRules;
 use waybill_rules::rows::{KeyedQuery, RowRules, RowsWait};
 use waybill_rules::zone::Zone;
+use waybill_store::rows::owed::RecordSummary;
 use waybill_store::{self as store, Pool};
 
 use crate::answers::AnswerFolder;
@@ -60,26 +61,37 @@ pub struct DestinationProfile {
     pub keyed_queries: BTreeMap<String, KeyedQuery>,
     /// Why its jobs wait until a person confirms its record of rows.
     pub rows_wait: Option<RowsWait>,
+    #[serde(default)]
+    pub record_of_rows: RecordSummary,
     /// Where the partner's answers are fetched. Null unless a reader reads them.
     pub answers: Option<AnswerFolder>,
 }
 
 /// What `[destination.rules]` says about keeping and approving files.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "each is one setting")]
 pub struct Keeping {
     /// How long a file is kept after it was sent. Null without `keep_files`.
     pub keep_files_seconds: Option<u64>,
     pub keep_clear_text: bool,
     pub approval: bool,
+    #[serde(default)]
+    pub independent_approver: bool,
     /// True under `same_content = "wait"`.
     pub same_content_waits: bool,
 }
 
 impl Keeping {
     fn of(stored_rules: &Value) -> serde_json::Result<Self> {
-        let KeepingRules { keep_seconds, keep_clear_text, approval, same_content_waits } =
+        let KeepingRules { keep_seconds, keep_clear_text, approval, independent_approver, same_content_waits } =
             stored_rules.get("keeping").map(KeepingRules::deserialize).transpose()?.unwrap_or_default();
-        Ok(Self { keep_files_seconds: keep_seconds, keep_clear_text, approval, same_content_waits })
+        Ok(Self {
+            keep_files_seconds: keep_seconds,
+            keep_clear_text,
+            approval,
+            independent_approver,
+            same_content_waits,
+        })
     }
 
     /// A label and a few words for each of the four rules.
@@ -97,7 +109,11 @@ impl Keeping {
                 "Clear text",
                 either(self.keep_clear_text, "kept beside an encrypted file", "not kept of an encrypted file"),
             ),
-            ("Approval", either(self.approval, "a second person approves each file", "no second person is needed")),
+            (
+                "Approval",
+                either(self.approval, "a second person approves each file", "no second person is needed")
+                    + &either(self.independent_approver, ", with a token that no author issued", ""),
+            ),
             ("Same content", either(self.same_content_waits, "waits for an approval", "is delivered")),
         ]
     }
@@ -107,6 +123,29 @@ impl DestinationProfile {
     /// False if it gets only finished files.
     pub fn builds_files(&self) -> bool {
         self.builder != "builtin:file"
+    }
+
+    /// A label and a text for each thing that its record of rows says.
+    pub fn row_facts(&self) -> Vec<(&'static str, String)> {
+        let record = &self.record_of_rows;
+        let times =
+            record.delivered_until.iter().map(|(query, time)| ("Delivered until", format!("{time} (query {query})")));
+        let owed = crate::row_words::owed(&record.owed)
+            .unwrap_or_else(|| "No row that was found is waiting for a later file.".to_owned());
+        let balance = record
+            .balanced_at
+            .zip(record.balance.as_ref())
+            .map_or_else(|| "none yet".to_owned(), |(at, text)| format!("{at}: {text}"));
+        times
+            .chain([("Owed rows", owed), ("Last balance", balance)].into_iter().filter(|_| self.withholds_rows))
+            .collect()
+    }
+
+    /// What a person must say before its jobs go on, with the facts behind it.
+    pub fn rows_question(&self) -> Option<String> {
+        self.rows_wait.map(|wait| {
+            self.record_of_rows.change.iter().fold(wait.sentence().to_owned(), |text, change| text + " " + change)
+        })
     }
 
     pub fn zone(&self) -> Option<Zone> {
@@ -127,6 +166,11 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
     let keyed_queries = RowRules::from_stored(&terms.rules)?.queries;
     Ok(DestinationProfile {
         rows_wait: if keyed_queries.is_empty() { None } else { store::rows::records::wait_of(pool, id).await? },
+        record_of_rows: if keyed_queries.is_empty() {
+            RecordSummary::default()
+        } else {
+            store::rows::owed::summary(pool, id).await?
+        },
         keyed_queries,
         answers: AnswerFolder::read(pool, id, &terms.rules).await?,
         summary: destinations::summarize(pool, state).await?,

@@ -1,24 +1,29 @@
 //! What is wrong with an installation, what that means, and what to do. The metrics count the same findings.
 
 pub mod acknowledge;
+mod concerns;
 mod diagnosis;
+mod rows;
 mod schedules;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use time::{Duration, OffsetDateTime};
+use uuid::Uuid;
 use waybill_store::Pool;
 use waybill_store::health::{self, ChannelHealth, DestinationHealth, Health};
 use waybill_store::hosts::{self, Host, HostRole};
 use waybill_store::order::{self, ShortCounter};
 use waybill_store::owed::findings::{self, Acknowledgment, RecordedFinding};
 use waybill_store::owed::problems::{self, Problems};
+use waybill_store::rows::owed::{self, RowNote};
 
 pub use self::diagnosis::{AcknowledgedFinding, Diagnosis};
 use self::diagnosis::{note, problem};
 use self::schedules::SchedulesAndVersions;
 use crate::error::OperationError;
 use crate::owed::attention;
+use crate::waiting;
 use crate::words::counted;
 
 const QUEUED_TOO_LONG_SECONDS: u32 = 3600;
@@ -40,7 +45,10 @@ pub struct Examination {
     pub problems: Problems,
     pub now: OffsetDateTime,
     acknowledgments: Vec<Acknowledgment>,
+    row_notes: Vec<RowNote>,
     short_counters: Vec<ShortCounter>,
+    /// By destination, what its oldest job waits for, if that has been due for too long.
+    long_waits: HashMap<Uuid, String>,
     schedules: SchedulesAndVersions,
 }
 
@@ -49,12 +57,16 @@ impl Examination {
         let mut problems = problems::list(pool, None, None, MOST_FILES).await?;
         attention::fill_in_causes(pool, &mut problems.listed).await?;
         let hosts = hosts::list(pool).await?.into_iter().filter(|host| host.running).collect();
+        let health = health::read(pool).await?;
         Ok(Self {
-            health: health::read(pool).await?,
+            long_waits: long_waits(pool, &health).await?,
+            health,
             hosts,
-            concerns: [attention::as_concerns(&problems.listed), health::concerns(pool, None, None).await?].concat(),
+            concerns: [attention::as_concerns(&problems.listed), health::concerns(pool, None, None, None).await?]
+                .concat(),
             problems,
             acknowledgments: findings::acknowledgments(pool).await?,
+            row_notes: owed::notes(pool).await?,
             short_counters: order::short_counters(pool).await?,
             now: waybill_store::clock(pool).await?,
             schedules: SchedulesAndVersions::read(pool).await?,
@@ -65,7 +77,8 @@ impl Examination {
         [
             self.of_database(),
             self.of_jobs(),
-            self.of_concerns(),
+            concerns::diagnoses(&self.concerns, &self.health.destinations),
+            rows::notes(&self.row_notes),
             self.of_counters(),
             self.schedules.diagnoses(),
             self.of_outbox(),
@@ -75,6 +88,24 @@ impl Examination {
         .into_iter()
         .map(|diagnosis| diagnosis.apart_from(&self.acknowledgments))
         .collect()
+    }
+
+    /// The diagnoses as people get them. A long list of files or answers ends with a line that counts the rest.
+    pub fn report(&self) -> Vec<Diagnosis> {
+        let mut diagnoses = self.diagnoses();
+        for one in diagnoses.iter_mut().filter(|one| concerns::has_check(&one.check)) {
+            let files =
+                self.problems.counts.iter().filter(|count| attention::check_of(count.state) == Some(&one.check));
+            let all = one.findings.len().max(files.map(|count| count.count as usize).sum());
+            if one.can_be_acknowledged() {
+                one.findings.truncate(MOST_FILES.into());
+                one.acknowledged.truncate(MOST_FILES.into());
+            }
+            if all > one.findings.len() {
+                one.findings.push(format!("and {} more, which makes {all}", all - one.findings.len()));
+            }
+        }
+        diagnoses
     }
 
     /// The findings that mail and chat tell of. Those about single files are left out, because their problems are told.
@@ -141,7 +172,11 @@ impl Examination {
                     (one.enabled
                         && one.oldest_queued_seconds > QUEUED_TOO_LONG_SECONDS
                         && (one.paused || !one.has_windows))
-                        .then(|| format!("{} minutes", one.oldest_queued_seconds / 60))
+                        .then(|| {
+                            // The figure of a finding is what follows its last colon.
+                            let why = self.long_waits.get(&one.id).map(|why| format!(". {}", why.replace(": ", ", ")));
+                            format!("{} minutes{}", one.oldest_queued_seconds / 60, why.unwrap_or_default())
+                        })
                 }),
                 "A job has been due for over an hour. `waybill job explain` says what it waits for.",
             ),
@@ -151,86 +186,6 @@ impl Examination {
                 "These jobs were woken three times, and no worker got the wake-up. Check the broker and the dead letters.",
             ),
         ]
-    }
-
-    fn of_concerns(&self) -> Vec<Diagnosis> {
-        let diagnose = |(kind, advice)| {
-            let own = self.concerns.iter().filter(|one| one.kind == kind);
-            problem(
-                kind,
-                own.map(|one| {
-                    let job = one.job.map(|job| format!(" (job {job})")).unwrap_or_default();
-                    let answer = one.answer.map(|answer| format!(" (answer {answer})")).unwrap_or_default();
-                    let why = one.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-                    format!("{}: {}{job}{answer}{why}", one.destination_name, one.subject)
-                }),
-                advice,
-            )
-        };
-        [
-            (
-                "undelivered",
-                "These files were not delivered. `waybill job explain` says how to deliver one. If it is no longer needed, use `waybill job dismiss`.",
-            ),
-            (
-                "contradiction",
-                "Read `waybill job explain`, and ask the partner. Then correct the record, or use `waybill job dismiss` if it is right.",
-            ),
-            (
-                "rows_refused",
-                "The partner has accepted the other rows, so do not send these files again. `waybill job answers` lists the refused rows, and `waybill job explain` says how to send only those.",
-            ),
-            (
-                "missing_file",
-                "Check the program that creates these jobs. `waybill status` shows how to dismiss a file that will not come.",
-            ),
-            ("deadline_missed", "These files should be there by now. Deliver them, or use `waybill job dismiss`."),
-            (
-                "small_export",
-                "These exports are empty or much smaller than expected. `waybill job approve` or cancel them.",
-            ),
-            (
-                "approval",
-                "These files are built, and leave once a person approves them. `waybill job explain` says why each waits, and who can approve it.",
-            ),
-            (
-                "unclear_answer",
-                "Such a file may be a refusal. Read it, and correct the job's record or [contract.acknowledgment]. The finding ends when a check no longer finds the file, or a week after the last check.",
-            ),
-            (
-                "answer_needs_person",
-                "These files of partners cannot be read, or are tied to no job, and may be refusals. `waybill answer show` says why, and how to tie or dismiss one.",
-            ),
-            (
-                "answers_not_fetched",
-                "A refusal may go unseen until this is fixed. Then try again with `waybill answer fetch`.",
-            ),
-            (
-                "answer_overdue",
-                "The partner has not decided on these files within the agreed period. Ask them. The finding ends with their decision, or after a week.",
-            ),
-            ("order_blocked", "Later jobs wait for these. Settle or replace them, or `waybill job release` them."),
-            ("serial_held", "After a restore, state the last number with `waybill destination serial --last`."),
-            (
-                "rows_held",
-                "The record may lack these rows, so the destination's jobs wait. Add them with `waybill row skip`, then run `waybill row confirm DESTINATION --reason WORDS`.",
-            ),
-            (
-                "standing_order_held",
-                "After a restore, these replace nothing until you give them again with `waybill destination standing-order --times`.",
-            ),
-            (
-                "unknown_file",
-                "A file that Waybill does not know has this name, so every job fails. If it may be overwritten, `waybill job adopt` it; `waybill job explain` says more.",
-            ),
-            (
-                "name_taken",
-                "These jobs have waited for over an hour for their file's name. Ask the partner to take or remove our previous file, and they leave by themselves.",
-            ),
-            ("schedule_stuck", "`waybill schedule list` says what is wrong."),
-        ]
-        .map(diagnose)
-        .into()
     }
 
     fn of_counters(&self) -> Vec<Diagnosis> {
@@ -283,6 +238,11 @@ impl Examination {
                 "An event or a message has not been sent for over 15 minutes. Its receiver fails, or keeps asking to wait. The host's log says which.",
             ),
             problem(
+                "refused_recipients",
+                self.health.refused_recipients.clone(),
+                "These people did not get the latest mail, and the others did. Correct `to` under [[notify]] and reload the hosts, or have the mailbox repaired. The finding also ends with the next mail that reaches them.",
+            ),
+            problem(
                 "expired_claims",
                 each(|one| some(one.expired, "expired")),
                 "A dispatcher died or hangs, and no other has taken over. Check the hosts with the role upkeep.",
@@ -319,11 +279,19 @@ impl Examination {
         });
         let tokens = self.health.expiring_tokens.iter().map(|name| format!("the token {name}"));
         vec![
-            problem(
-                "hosts",
-                missing.map(|role| format!("no running host has the role {}", role.as_str())),
-                "Nothing is delivered without both a worker and upkeep. Start `waybill serve`.",
-            ),
+            if self.health.is_read_only {
+                problem(
+                    "hosts",
+                    ["no host can work, because the database is read-only".to_owned()],
+                    "Providers do that when its disk is full. Make room, turn `default_transaction_read_only` off, and restart the hosts.",
+                )
+            } else {
+                problem(
+                    "hosts",
+                    missing.map(|role| format!("no running host has the role {}", role.as_str())),
+                    "Nothing is delivered without both a worker and upkeep. Start `waybill serve`.",
+                )
+            },
             problem(
                 "broker",
                 broker,
@@ -370,7 +338,11 @@ impl Examination {
                 self.each_host(|host| Some(host.report.needs_restart.join(", ")).filter(|keys| !keys.is_empty())),
                 "These keys have changed, and a reload does not apply them. Restart the host.",
             ),
-            problem("expiry", ending.chain(tokens), "These end within 14 days, or have ended. Renew them."),
+            problem(
+                "expiry",
+                ending.chain(tokens),
+                "These end within 14 days, or have ended. Renew them. A token of Waybill stays here until a new one with its name is in use, or you run `waybill token revoke ID`.",
+            ),
             problem(
                 "keys",
                 expiries().filter_map(|one| Some(format!("{} cannot be used: {}", one.what, one.unusable.as_ref()?))),
@@ -394,6 +366,19 @@ impl Examination {
     }
 }
 
+async fn long_waits(pool: &Pool, health: &Health) -> Result<HashMap<Uuid, String>, OperationError> {
+    let mut sentences = HashMap::new();
+    for destination in
+        health.destinations.iter().filter(|one| one.enabled && one.oldest_queued_seconds > QUEUED_TOO_LONG_SECONDS)
+    {
+        let Some(oldest) = destination.oldest_queued_job else { continue };
+        let Some(job) = waybill_store::find_job(pool, oldest).await? else { continue };
+        sentences
+            .extend(waiting::first_sentence(waiting::waits_of(pool, &job).await?).map(|why| (destination.id, why)));
+    }
+    Ok(sentences)
+}
+
 fn some(count: u32, what: &str) -> Option<String> {
     (count > 0).then(|| format!("{count} {what}"))
 }
@@ -409,6 +394,8 @@ mod tests {
         let host = json!({ "id": "a", "version": "", "roles": ["worker", "upkeep"], "serves": [], "running": true,
                            "started_at": then, "seen_at": then, "report": report });
         let examination = Examination {
+            long_waits: HashMap::new(),
+            row_notes: Vec::new(),
             health,
             concerns: Vec::new(),
             problems: Problems::default(),

@@ -25,9 +25,16 @@ pub fn request(action: &Action) -> String {
         Action::Dismiss(job) => format!("POST /v1/dismissals?tenant={}", job.tenant),
         Action::Approve { job, .. } => on("POST", job, "/approvals"),
         Action::ReleaseTurn(job) => on("POST", job, "/releases"),
+        Action::GiveUp { job, .. } => on("POST", job, "/give-up"),
+        Action::ListOwedRows { tenant, destination } => {
+            format!("GET /v1/destinations/{destination}/owed-rows?tenant={tenant}")
+        }
+        Action::AnswerQuestion { tenant, destination } => {
+            format!("POST /v1/destinations/{destination}/row-confirmations?tenant={tenant}")
+        }
         Action::Adopt(job) => on("POST", job, "/adoptions"),
         Action::Resend(job) => on("POST", job, "/resends"),
-        Action::ReleaseRefusedRows { job, destination } => {
+        Action::ReleaseRows { job, destination } | Action::ReleaseRefusedRows { job, destination } => {
             format!("POST /v1/destinations/{destination}/row-releases?tenant={}", job.tenant)
         }
         Action::Cancel(job) => on("POST", job, "/cancellations"),
@@ -65,6 +72,8 @@ const fn field(input: Input) -> &'static str {
         Input::FileRemoved => "file_removed",
         Input::Checksum => "checksum",
         Input::FileOfSet => "file",
+        Input::Rows => "rows",
+        Input::Anyway => "anyway",
         Input::Actor => "Authorization",
     }
 }

@@ -26,6 +26,7 @@ pub mod jobs;
 mod message;
 pub mod owed;
 pub mod partners;
+pub mod row_words;
 pub mod rows;
 pub mod schedules;
 pub mod server_check;
@@ -33,6 +34,7 @@ pub mod standing;
 pub mod tenants;
 pub mod times;
 mod unserved;
+mod waiting;
 pub mod words;
 
 pub use action::{Action, Input, JobRef, Outcome};

@@ -11,7 +11,7 @@ use crate::words::{at, counted, grouped};
 
 /// Why the refused rows of a file from before a restore are not released together, and what to do instead.
 pub(crate) const AFTER_A_LOSS: &str = "The database has lost commits since this file left, so its refused rows may have left again \
-    already. Ask the partner which of them they still lack, release those with `waybill row release --keys`, and dismiss this job.";
+    already. Ask the partner which of them they still lack, release those by their keys, and dismiss this job.";
 
 /// What the answers say of some jobs, and of all files of their sets.
 #[derive(Debug, Default)]
@@ -69,6 +69,14 @@ fn add(one: Standing, other: Standing) -> Standing {
     let is_unclear = |file: &Standing| file.result.is_some() && file.rows.is_some() && file.accepted_rows.is_none();
     let accepted_rows =
         both(one.accepted_rows, other.accepted_rows).filter(|_| !is_unclear(&one) && !is_unclear(&other));
+    let shows_none = |file: &Standing| {
+        file.shows_no_acceptance || !matches!(file.result, Some(AnswerResult::Accepted | AnswerResult::PartlyAccepted))
+    };
+    let shows_no_acceptance = (one.shows_no_acceptance || other.shows_no_acceptance)
+        && shows_none(&one)
+        && shows_none(&other)
+        && !one.was_accepted
+        && !other.was_accepted;
     let (answered_at, answer) = (one.answered_at, one.answer).max((other.answered_at, other.answer));
     Standing {
         summary: String::new(),
@@ -83,6 +91,8 @@ fn add(one: Standing, other: Standing) -> Standing {
         was_accepted: one.was_accepted || other.was_accepted,
         has_rows_to_list: one.has_rows_to_list || other.has_rows_to_list,
         is_disputed: one.is_disputed || other.is_disputed,
+        counts_disagree: one.counts_disagree || other.counts_disagree,
+        shows_no_acceptance,
         needs_person: one.needs_person || other.needs_person,
         answer,
         answered_at,
@@ -101,6 +111,7 @@ fn summary(standing: &Standing) -> String {
         (Some(AnswerResult::Refused), _) => "refused".to_owned(),
         (Some(AnswerResult::Received), Some(counts)) => format!("{counts} so far"),
         (Some(AnswerResult::Accepted | AnswerResult::PartlyAccepted), Some(counts)) => counts,
+        (Some(_), None) if standing.shows_no_acceptance => "refused at least in part".to_owned(),
         (Some(result), None) => result_in_words(result).to_owned(),
     }
 }
@@ -129,6 +140,11 @@ pub(crate) fn has_all_rows_accepted(standing: &Standing) -> bool {
     standing.rows.is_some() && standing.accepted_rows == standing.rows && standing.refused_rows == 0
 }
 
+/// The words that follow "the partner", of a file that is neither accepted nor refused as a whole.
+pub(crate) const fn has_accepted(standing: &Standing) -> &'static str {
+    if standing.shows_no_acceptance { "may have accepted" } else { "has accepted" }
+}
+
 /// What must be read with the summary of a file that was answered.
 pub(crate) fn remarks(standing: &Standing) -> Vec<String> {
     let mut remarks = Vec::new();
@@ -141,7 +157,9 @@ pub(crate) fn remarks(standing: &Standing) -> Vec<String> {
         (Some(AnswerResult::PartlyAccepted), 0, _) if has_all_rows_accepted(standing) => {
             remarks.push("The partner refused a file of the set that has no rows.".to_owned());
         }
-        (Some(AnswerResult::PartlyAccepted), 0, _) if standing.refused_groups == 0 && !standing.is_disputed => {
+        (Some(AnswerResult::PartlyAccepted), 0, _)
+            if standing.refused_groups == 0 && !standing.is_disputed && !standing.counts_disagree =>
+        {
             remarks.push("The partner did not accept all of it, and has not named the other rows.".to_owned());
         }
         (Some(AnswerResult::Refused), ..) | (_, 0, _) => {}
@@ -155,6 +173,9 @@ pub(crate) fn remarks(standing: &Standing) -> Vec<String> {
     if standing.refused_groups > 0 && standing.result != Some(AnswerResult::Refused) {
         let groups = counted(standing.refused_groups, "group");
         remarks.push(format!("The partner refused {groups} of rows, without naming those rows."));
+    }
+    if standing.counts_disagree {
+        remarks.push("They count fewer rows than the file had, or more refusals than they name, so the rows that they do not name stay open.".to_owned());
     }
     if standing.is_disputed {
         remarks

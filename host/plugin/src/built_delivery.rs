@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
+use waybill_rules::export_size::MemberSizes;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::model::ClaimedJob;
 use waybill_spool::Spool;
@@ -21,6 +22,8 @@ use crate::set::{SetOptions, build_set};
 pub struct BuiltDelivery {
     /// The files in the order in which they leave. There is at least one.
     pub files: Vec<OutgoingFile>,
+    /// It is empty unless the job has built a set, which may be in one archive.
+    pub member_sizes: MemberSizes,
     /// The values that the builders received, to be redacted from the destination plugin's texts.
     pub handed: Arc<RedactionSet>,
     /// A digest of what the builders were given: the rows in any order, and the uploaded file. It is `None` if it was
@@ -43,6 +46,7 @@ pub async fn build_delivery(
         None => Cow::Borrowed(destination),
     };
     let limit_bytes = bundle.manifest.limits.output_bytes();
+    let mut member_sizes = MemberSizes::new();
     let (files, handed) = if bundle.manifest.members().is_empty() {
         let draft = spool.create(limit_bytes).map_err(|error| CallError::host(error.to_string()))?;
         let (built, content, reference) = bundle.build_sealed(&destination, job, draft, stop).await?;
@@ -52,11 +56,14 @@ pub async fn build_delivery(
     } else {
         let options = SetOptions { limit_bytes, keeps_content: destination.version().keeping.keep_clear_text };
         let set = build_set(bundle, &destination, job, spool, options, stop).await?;
+        for (member, rows) in set.members.iter().filter_map(|file| file.member.clone().zip(file.rows)) {
+            *member_sizes.entry(member).or_default() += rows;
+        }
         (set.archive.map_or(set.members, |archive| vec![archive]), set.handed)
     };
     let given = match given_rows {
         Some(rows) => rows.digest(destination.inputs.file.as_ref()).await?,
         None => None,
     };
-    Ok(BuiltDelivery { files, handed, given })
+    Ok(BuiltDelivery { files, member_sizes, handed, given })
 }

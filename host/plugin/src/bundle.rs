@@ -29,17 +29,18 @@ use crate::sandbox::meanings::Meanings;
 use crate::sandbox::measure::Usage;
 use crate::sandbox::reported::{PluginReport, bounded_name};
 use crate::sandbox::source_wait::SourceWait;
-use crate::sandbox::versions::{AnswersWorld, BuilderWorld, Delivery, DestinationWorld};
+use crate::sandbox::versions::{AnswersWorld, BuilderWorld, DeliverCall, DestinationWorld};
 use crate::sandbox::worlds::{self, CallIdentity, RedactionSet, State};
 use waybill_bundle::{ComponentFile, DataMember, Manifest, Member};
 
+#[derive(Clone)]
 pub struct Bundle {
     /// The name of its directory.
     pub directory: String,
     pub partner: String,
     pub manifest: Manifest,
     pub destinations: Vec<Arc<Destination>>,
-    pub(crate) prepared: Prepared,
+    pub(crate) prepared: Arc<Prepared>,
 }
 
 /// A bundle's compiled and linked components. One is missing if the manifest sets `part`.
@@ -109,6 +110,11 @@ impl std::fmt::Debug for Bundle {
 }
 
 impl Bundle {
+    #[expect(clippy::expect_used, reason = "the loader checks a bundle before it hands out any copy")]
+    pub(crate) fn prepared_mut(&mut self) -> &mut Prepared {
+        Arc::get_mut(&mut self.prepared).expect("a bundle that is being loaded has one owner")
+    }
+
     pub fn destination(&self, id: uuid::Uuid) -> Option<&Arc<Destination>> {
         self.destinations.iter().find(|destination| destination.id == id)
     }
@@ -465,9 +471,9 @@ fn delivery(
     job: &ClaimedJob,
     expected: &FileFacts,
     reader: &Reader,
-) -> Result<Delivery, CallError> {
+) -> Result<DeliverCall, CallError> {
     let auxiliary = reader.names().auxiliary.iter().map(|declared| declared.name.clone()).collect();
     let mut job = plugin_job(destination, job)?;
     job.extra.extend(destination.rows.map(|rows| types::Setting { name: "rows".to_owned(), value: rows.to_string() }));
-    Ok(Delivery { job, expected: worlds::file_facts(expected), auxiliary })
+    Ok(DeliverCall { job, expected: worlds::file_facts(expected), auxiliary })
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 use waybill_bundle::{BundleError, BundleFacts, BundleFault, DestinationEntry, DestinationVersion, parse_destinations};
-use waybill_remote::{Access, Account, Endpoint, SecretRef, SftpEndpoint};
+use waybill_remote::{Account, Endpoint, SecretRef, SftpEndpoint};
 use waybill_rules::calendar::DestinationCalendar;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::model::Digests;
@@ -101,21 +101,4 @@ impl Bundle {
         };
         parse_destinations(&text, &facts).map_err(|fault| refused(BundleFault::Document(fault)))
     }
-
-    /// The id, name and address of each destination in such a file.
-    pub fn addresses_in(&self, file: &Path) -> Result<Vec<Address>, BundleError> {
-        let address = |DestinationEntry { id, name, account, .. }| {
-            let (endpoint, access) = account.to_endpoint();
-            Address { id, name, endpoint, access }
-        };
-        Ok(self.entries_in(file)?.into_iter().map(address).collect())
-    }
-}
-
-#[derive(Debug, Clone)]
-pub struct Address {
-    pub id: Uuid,
-    pub name: String,
-    pub endpoint: Endpoint,
-    pub access: Access,
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use waybill_bundle::AnswerTerms;
 use waybill_plugin::{AnswerError, Bundle, CallError, CallMeasurement, Meter};
-use waybill_rules::answers::{Finding, Subject};
+use waybill_rules::answers::{AnswerResult, Finding, Subject};
 use waybill_spool::Spool;
 
 use super::report::{CaseReport, Check};
@@ -121,24 +121,52 @@ impl SampleRunner<'_> {
         const NAME: &str = "cut off";
         let known: Option<HashSet<String>> =
             if let Read::Findings(found) = whole { Some(found.iter().map(statement).collect()) } else { None };
-        let lengths: BTreeSet<usize> = (0..PARTS).map(|part| bytes.len() * part / PARTS).collect();
+        let mut lengths: BTreeSet<usize> = (0..PARTS).map(|part| bytes.len() * part / PARTS).collect();
+        let line_start = |end: usize| bytes.iter().take(end).rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+        lengths.extend(lengths.clone().into_iter().map(line_start));
+        // A file without a trailer looks whole if it is cut between two lines, and no reader can help that.
+        let but_last_line = bytes.get(..line_start(bytes.trim_ascii_end().len())).unwrap_or_default();
+        let ignores_trailer = self.read(name, but_last_line, calls).await?.in_words() == whole.in_words();
+        let is_builtin = self.terms.reader.builtin().is_some();
         for &length in &lengths {
             let what = match self.read(name, bytes.get(..length).unwrap_or_default(), calls).await? {
                 Read::Crashed(why) => Some(why),
                 Read::Findings(found) => {
                     let is_new = |said: &String| known.as_ref().is_some_and(|known| !known.contains(said));
                     let new = found.iter().map(statement).find(is_new);
-                    new.map(|said| format!("the reader found `{said}`, which the whole file does not say"))
+                    new.map(|said| format!("the reader found `{said}`, which the whole file does not say")).or_else(
+                        || {
+                            let can_tell = !is_builtin && (ignores_trailer || line_start(length) != length);
+                            (can_tell && self.hides_a_refusal(&found, whole))
+                                .then(|| "a row that the whole file refuses would count as accepted".to_owned())
+                        },
+                    )
                 }
                 Read::NoAnswer | Read::Unreadable(_) => None,
             };
             if let Some(what) = what {
-                let says =
-                    format!("in the sample's first {length} bytes, {what}; return a failure if a file is incomplete");
+                let next = if self.terms.reader.builtin().is_some_and(|builtin| builtin.name == "csv") {
+                    "if the partner ends its last line with a line break, set ends_with_line_break = \"yes\" under [answers.options]"
+                } else {
+                    "return a failure if a file is incomplete"
+                };
+                let says = format!("in the sample's first {length} bytes, {what}; {next}");
                 return Ok(Check::bad(NAME, says));
             }
         }
         Ok(Check::good(NAME, format!("no crash and no new finding in {} shortened copies", lengths.len())))
+    }
+
+    /// True if these findings accept the rows that they do not name, and lack a refusal of the whole file.
+    fn hides_a_refusal(&self, found: &[Finding], whole: &Read) -> bool {
+        let refusals = |all: &[Finding]| all.iter().filter(|one| one.result == AnswerResult::Refused).count();
+        let accepts_the_rest = match found.iter().find(|one| one.subject == Subject::File).map(|one| one.result) {
+            Some(AnswerResult::Accepted) => true,
+            Some(AnswerResult::PartlyAccepted) => refusals(found) > 0,
+            Some(AnswerResult::Received | AnswerResult::Refused) => false,
+            None => self.terms.accepts_unnamed_rows,
+        };
+        accepts_the_rest && matches!(whole, Read::Findings(all) if refusals(all) > refusals(found))
     }
 
     async fn read(&self, name: &str, bytes: &[u8], calls: &mut Vec<CallMeasurement>) -> Result<Read, RehearsalError> {
@@ -153,7 +181,9 @@ impl SampleRunner<'_> {
         let collecting = async {
             let mut found = Vec::new();
             while let Some(chunk) = receiver.recv().await {
-                found.extend(chunk);
+                // A bundle's golden files stay valid when a built-in reader learns to read more counts.
+                let is_count = |one: &Finding| matches!(one.subject, Subject::Count(_) | Subject::Total(_));
+                found.extend(chunk.into_iter().filter(|one| self.terms.reader.builtin().is_none() || !is_count(one)));
             }
             found
         };
@@ -203,7 +233,12 @@ fn statement(finding: &Finding) -> String {
             format!("row {}", key.iter().map(|word| format!("{word:?}")).collect::<Vec<_>>().join(" "))
         }
         Subject::Group(name) => format!("group {name:?}"),
+        Subject::Count(rows) => format!("a count of {rows}"),
+        Subject::Total(rows) => format!("a total of {rows}"),
     };
     let of = finding.delivery.as_ref().map(|word| format!(" of {word:?}")).unwrap_or_default();
+    if matches!(finding.subject, Subject::Total(_)) {
+        return subject + &of;
+    }
     format!("{subject}{of} is {} ({})", finding.result.code().replace('_', " "), finding.code)
 }

@@ -3,16 +3,17 @@
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_bundle::Part;
-use waybill_plugin::{BuiltFile, CallError, Destination};
+use waybill_plugin::{BuiltFile, Destination};
 use waybill_remote::Names;
 use waybill_rules::job::model::{ClaimedJob, Replacement};
 use waybill_spool::SpoolFile;
 
+use super::build::build;
 use super::case::Case;
 use super::kept_bytes::KeptBytes;
 use super::report::Check;
 use super::runner::{self, CaseRunner, Run};
-use super::{RehearsalError, golden, set_checks};
+use super::{RehearsalError, golden, many_rows, set_checks};
 
 /// The results of the checks, and the files to deliver if they were built and named.
 pub(super) struct CheckResults {
@@ -87,10 +88,13 @@ async fn single_file(
             None
         }
     };
-    if let Some((file, _)) = file.as_ref().filter(|_| bundle.manifest.has(Part::Builder)) {
+    if let Some((file, rows)) = file.as_ref().filter(|_| bundle.manifest.has(Part::Builder)) {
         checks.push(repeatable(runner, destination, file).await?);
         if let Some(golden) = &case.golden {
             checks.push(golden::compare("golden file", "the built file", golden, &golden::bytes(file).await?, bless)?);
+        }
+        if let Some(reported) = rows {
+            checks.extend(many_rows::check(runner, *reported).await?);
         }
     }
     Ok(file)
@@ -153,20 +157,6 @@ fn named(case: &Case, name: &str) -> Check {
         Some(_) => Check::good("final name", format!("{name}, as expected, {SAME}")),
         None => Check::good("final name", format!("{name}, {SAME}; the case does not check it")),
     }
-}
-
-async fn build(
-    runner: &CaseRunner,
-    destination: &Destination,
-    attempt: Uuid,
-) -> Result<Result<BuiltFile, CallError>, RehearsalError> {
-    let draft = runner.spool.create(runner.bundle.manifest.limits.output_bytes())?;
-    let job = runner::job(&runner.case, attempt);
-    // Encrypted bytes differ every time, and nobody can review an archive, so the content is compared instead.
-    if destination.zips() || destination.envelope().is_ok_and(|envelope| envelope.is_openpgp()) {
-        return Ok(runner.bundle.build_content(destination, &job, draft).await);
-    }
-    Ok(runner.bundle.build(destination, &job, draft, &CancellationToken::new()).await)
 }
 
 /// Checks that another attempt builds the same file from the same rows.

@@ -18,6 +18,7 @@
 
 mod answers;
 mod api;
+mod build;
 mod case;
 mod checks;
 mod deliveries;
@@ -29,6 +30,7 @@ mod junit;
 mod kept_bytes;
 mod later;
 mod loaded;
+mod many_rows;
 mod record;
 mod report;
 mod rows;

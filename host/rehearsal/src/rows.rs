@@ -75,20 +75,30 @@ struct ExampleQuery {
     sql: String,
     url: Option<String>,
     dialect: Option<Dialect>,
+    row_key: Option<toml::Value>,
 }
 
-/// Reads the parameters that the example's queries need. A bundle without an example needs none.
-pub(super) fn needed(bundle: &Path) -> Result<RequiredParameters, RehearsalError> {
+/// A bundle without an example has one without destinations.
+fn example(bundle: &Path) -> Result<Example, RehearsalError> {
     let path = bundle.join(EXAMPLE);
     let text = match std::fs::read(&path).and_then(waybill_rules::text::from_file) {
         Ok(text) => text,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(RequiredParameters::new()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Example::default()),
         Err(source) => return Err(RehearsalError::File { path, source }),
     };
-    let example: Example = toml::from_str(&text)
-        .map_err(|error| RehearsalError::Example { why: error.to_string().trim_end().to_owned() })?;
+    toml::from_str(&text).map_err(|error| RehearsalError::Example { why: error.to_string().trim_end().to_owned() })
+}
+
+/// True if the example gives this query a `row_key`.
+pub(super) fn has_row_key(bundle: &Path, query: &str) -> Result<bool, RehearsalError> {
+    Ok(example(bundle)?.destination.iter().filter_map(|one| one.queries.get(query)).any(|one| one.row_key.is_some()))
+}
+
+/// Reads the parameters that the example's queries need.
+pub(super) fn needed(bundle: &Path) -> Result<RequiredParameters, RehearsalError> {
+    let example = example(bundle)?;
     let mut needed = RequiredParameters::new();
-    for (query, ExampleQuery { sql, url, dialect }) in
+    for (query, ExampleQuery { sql, url, dialect, .. }) in
         example.destination.into_iter().flat_map(|destination| destination.queries)
     {
         let dialect = Dialect::of_written(dialect, url.as_deref());

@@ -109,6 +109,11 @@ impl Session {
         self.transport.list(directory, prefix, most, Box::new(wanted)).await
     }
 
+    /// True if each entry that a listing returns costs requests of its own.
+    pub fn asks_about_each_listed_file(&self) -> bool {
+        self.transport.asks_about_each_listed_file()
+    }
+
     pub async fn make_directory(&self, name: &str) -> Result<(), RemoteError> {
         self.transport.make_directory(name).await
     }

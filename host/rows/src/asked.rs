@@ -15,7 +15,8 @@ pub(crate) fn asked(parameters: &[String], scope: &Value) -> AskedQuery {
     let uses = |name: &str| parameters.iter().any(|one| one == name);
     let text =
         |name: &str| scope.get(name).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
-    let period_end = text(end).filter(|_| uses(end)).and_then(|text| OffsetDateTime::parse(&text, &Rfc3339).ok());
+    let time = |name| text(name).filter(|_| uses(name)).and_then(|text| OffsetDateTime::parse(&text, &Rfc3339).ok());
+    let period_end = time(end);
     let others: BTreeMap<_, _> = parameters
         .iter()
         .map(String::as_str)
@@ -26,5 +27,6 @@ pub(crate) fn asked(parameters: &[String], scope: &Value) -> AskedQuery {
         scope: serde_json::json!(others.into_iter().collect::<Vec<_>>()).to_string(),
         covers: uses(DELIVERED_UNTIL) && uses(end) == period_end.is_some(),
         period_end,
+        since: time(DELIVERED_UNTIL),
     }
 }

@@ -4,10 +4,14 @@
 //! and a person's skip take rows in the same way.
 
 mod asked;
+mod balance;
+mod notes;
 mod previewed;
 mod skip;
 mod taken;
 
+pub use balance::{Balance, BalancedQuery};
+pub use notes::{lag_in_words, source_notes};
 pub use previewed::PreviewedRows;
 pub use skip::{Skip, SkipCounts, SkipError};
 pub use taken::{RowsError, TakenRows};

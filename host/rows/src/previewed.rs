@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::future::BoxFuture;
 use serde_json::Value;
@@ -31,7 +32,7 @@ impl PreviewedRows {
         for (name, parameters) in &version.query_parameters {
             let Some(rule) = version.rows.queries.get(name) else { continue };
             let mut query = FilteredQuery {
-                row_key: rule.row_key.clone(),
+                rule: rule.clone(),
                 secret: RowSecret::new(&[0; 32]),
                 delivered_until: NOTHING_DELIVERED.to_owned(),
                 taker: Arc::new(EveryRow),
@@ -47,6 +48,9 @@ impl PreviewedRows {
                         query.taker = Arc::new(DueRows { pool: pool.clone(), record: record.id });
                     }
                 }
+            }
+            if let Some(most) = rule.max_rows {
+                query.taker = Arc::new(FirstRows { taker: query.taker, left: (most as usize).into() });
             }
             rows.queries.insert(name.clone(), query);
         }
@@ -82,6 +86,23 @@ impl RowTaker for DueRows {
         Box::pin(async {
             let due = preview::due(&self.pool, self.record, &offer.keys, &offer.digests).await;
             Ok(due.map_err(|error| error_chain(&error))?.into_iter().map(|place| offer.first + place).collect())
+        })
+    }
+}
+
+/// Applies `max_rows`.
+struct FirstRows {
+    taker: Arc<dyn RowTaker>,
+    left: AtomicUsize,
+}
+
+impl RowTaker for FirstRows {
+    fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>> {
+        Box::pin(async {
+            let mut taken = self.taker.take(offer).await?;
+            taken.truncate(self.left.load(Ordering::SeqCst));
+            self.left.fetch_sub(taken.len(), Ordering::SeqCst);
+            Ok(taken)
         })
     }
 }

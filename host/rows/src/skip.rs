@@ -10,7 +10,7 @@ use tokio::sync::Mutex;
 use uuid::Uuid;
 use waybill_plugin::{Destination, FilteredQuery, RowFilter, RowOffer, RowTaker};
 use waybill_rules::zone::Zone;
-use waybill_source::{RowSecret, SourceError};
+use waybill_source::{Origin, RowSecret, SourceError};
 use waybill_spool::Spool;
 use waybill_store::rows::records::Record;
 use waybill_store::rows::{self, Beginning, NewBatches, Taker, decisions};
@@ -18,7 +18,7 @@ use waybill_store::{Pool, StoreError};
 use waybill_telemetry::log::error_chain;
 
 use crate::asked::asked;
-use crate::taken::RowsError;
+use crate::taken::{RowsError, open, wait_after};
 
 /// The named keys that the query did not return are recorded in statements of this many.
 const CHUNK_KEYS: usize = 8192;
@@ -31,6 +31,8 @@ pub enum SkipError {
     Query(#[from] SourceError),
     #[error("the rows were not read in time")]
     Late,
+    #[error("neither the query nor the record has any of the named keys")]
+    NoMatch,
 }
 
 impl From<StoreError> for SkipError {
@@ -48,6 +50,8 @@ pub struct Skip<'a> {
     /// Who decides, and why. A dry run has none, and writes nothing.
     pub decision: Option<(String, String)>,
     pub within: Duration,
+    /// The named keys are recorded even if none of them is known.
+    pub anyway: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -111,7 +115,7 @@ impl Skip<'_> {
         batch: Option<i64>,
         start: OffsetDateTime,
     ) -> Result<SkipCounts, SkipError> {
-        let Record { id: record, query: name, row_key, secret, .. } = self.record;
+        let Record { id: record, query: name, secret, .. } = self.record;
         let recorder = Arc::new(Recorder {
             pool: pool.clone(),
             record: *record,
@@ -121,7 +125,7 @@ impl Skip<'_> {
             counts: Mutex::default(),
         });
         let query = FilteredQuery {
-            row_key: row_key.clone(),
+            rule: self.destination.version().rows.queries.get(name).ok_or(RowsError::OtherRules)?.clone(),
             secret: RowSecret::new(&secret.0),
             delivered_until: Zone::default().rfc_3339(start),
             taker: Arc::<Recorder>::clone(&recorder),
@@ -135,11 +139,18 @@ impl Skip<'_> {
         if let Some(unseen) = &recorder.unseen {
             not_returned.extend(unseen.lock().await.drain());
         }
+        if !self.anyway && self.only.as_ref().is_some_and(|named| named.len() == not_returned.len()) {
+            let sample = not_returned.get(..CHUNK_KEYS).unwrap_or(&not_returned);
+            if !decisions::knows_any(pool, sample).await? {
+                return Err(SkipError::NoMatch);
+            }
+        }
         for keys in not_returned.chunks(CHUNK_KEYS) {
             recorder.record(keys, &[]).await?;
         }
         let counts = *recorder.counts.lock().await;
-        let is_whole = self.only.is_none() && !filter.progress(name).has_own_start;
+        let is_whole =
+            self.only.is_none() && !filter.progress(name).has_own_start && !filter.progress(name).is_cut_short();
         if let Some(batch) = batch
             && !rows::finish(pool, batch, counts.offered, is_whole).await?
         {
@@ -183,6 +194,13 @@ impl Recorder {
 }
 
 impl RowTaker for Recorder {
+    fn open<'a>(&'a self, origin: &'a Origin, key_type: &'a str) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let Some(batch) = self.batch else { return Ok(()) };
+            wait_after(open(&self.pool, batch, origin, key_type).await?).map_or(Ok(()), |wait| Err(wait.to_string()))
+        })
+    }
+
     fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>> {
         Box::pin(async move {
             let recorded = if let Some(unseen) = &self.unseen {

@@ -1,16 +1,16 @@
 //! The batches of one build, from their beginning to the files that carry their rows.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
 use serde_json::Value;
 use uuid::Uuid;
-use waybill_plugin::{Destination, FilteredQuery, OutgoingFile, RowFilter, RowOffer, RowTaker};
+use waybill_plugin::{BadRow, Destination, FilteredQuery, OutgoingFile, RowFilter, RowOffer, RowTaker};
 use waybill_rules::zone::Zone;
-use waybill_source::RowSecret;
+use waybill_source::{Origin, RowSecret};
 use waybill_spool::Spool;
-use waybill_store::rows::{self, Beginning, BegunQuery, NewBatches, Taker};
+use waybill_store::rows::{self, Beginning, BegunQuery, NewBatches, Opening, Taker};
 use waybill_store::{Pool, StoreError};
 use waybill_telemetry::log::error_chain;
 
@@ -24,6 +24,8 @@ pub enum RowsError {
     OtherRules,
     #[error("the record of rows waits for a person")]
     Waits,
+    #[error("a query reads a replica that has not caught up, so the job waits for it and is tried again")]
+    Behind,
     #[error("the job was taken over")]
     NotOwner,
     #[error(
@@ -45,6 +47,7 @@ pub struct TakenRows {
     pool: Pool,
     batches: BTreeMap<String, BegunQuery>,
     filter: RowFilter,
+    refusal: Arc<OnceLock<Opening>>,
 }
 
 impl TakenRows {
@@ -70,26 +73,43 @@ impl TakenRows {
                 Beginning::NotOwner => return Err(RowsError::NotOwner),
             }
         };
-        let mut queries = BTreeMap::new();
+        let (mut queries, refusal) = (BTreeMap::new(), Arc::default());
         for (name, rule) in rules {
             let begun = batches.get(name).ok_or(RowsError::OtherRules)?;
             let query = FilteredQuery {
-                row_key: rule.row_key.clone(),
+                rule: rule.clone(),
                 secret: RowSecret::new(&begun.secret.0),
                 delivered_until: Zone::default().rfc_3339(begun.delivered_until),
-                taker: Arc::new(StoredBatch { pool: pool.clone(), id: begun.batch }),
+                taker: Arc::new(StoredBatch {
+                    pool: pool.clone(),
+                    id: begun.batch,
+                    bad_rows: begun.bad_rows,
+                    refusal: Arc::clone(&refusal),
+                }),
             };
             queries.insert(name.clone(), query);
         }
-        Ok(Self { pool: pool.clone(), batches, filter: RowFilter::new(queries, spool.clone()) })
+        Ok(Self { pool: pool.clone(), batches, refusal, filter: RowFilter::new(queries, spool.clone()) })
     }
 
     pub const fn filter(&self) -> &RowFilter {
         &self.filter
     }
 
+    /// Why the record has refused the source of a query, if it has.
+    pub fn wait(&self) -> Option<RowsError> {
+        self.refusal.get().copied().and_then(wait_after)
+    }
+
     /// Ends the batches after the build. Cutoff 2 refuses a file whose batches have not ended.
-    pub async fn finish(&self) -> Result<(), RowsError> {
+    pub async fn finish(&self, reported: Option<u64>) -> Result<(), RowsError> {
+        // A builder with several queries may count the rows of any one of them.
+        let taken = self.batches.iter().map(|(name, begun)| (self.filter.progress(name).taken, begun.batch));
+        if let Some(((fewest, batch), reported)) = taken.min().zip(reported.and_then(|rows| u32::try_from(rows).ok()))
+            && reported < fewest
+        {
+            rows::note_dropped_rows(&self.pool, batch, fewest - reported).await?;
+        }
         for (name, begun) in &self.batches {
             let progress = self.filter.progress(name);
             if progress.is_opened && !progress.has_ended {
@@ -98,7 +118,7 @@ impl TakenRows {
             if let Some(needed) = begun.must_repeat.filter(|needed| progress.taken < *needed) {
                 return Err(RowsError::OtherRows { query: name.clone(), taken: progress.taken, needed });
             }
-            let is_whole = progress.has_ended && !progress.has_own_start;
+            let is_whole = progress.has_ended && !progress.has_own_start && !progress.is_cut_short();
             if !rows::finish(&self.pool, begun.batch, progress.read, is_whole).await? {
                 return Err(RowsError::Lost);
             }
@@ -120,19 +140,66 @@ impl TakenRows {
     }
 }
 
+pub(crate) async fn open(pool: &Pool, batch: i64, origin: &Origin, key_type: &str) -> Result<Opening, String> {
+    let opened =
+        rows::open(pool, batch, &origin.identity, key_type, origin.complete_until(), origin.replayed_until.is_some());
+    opened.await.map_err(|error| error_chain(&error))
+}
+
+pub(crate) const fn wait_after(opening: Opening) -> Option<RowsError> {
+    match opening {
+        Opening::Open => None,
+        Opening::Waits => Some(RowsError::Waits),
+        Opening::Behind => Some(RowsError::Behind),
+    }
+}
+
 struct StoredBatch {
     pool: Pool,
     id: i64,
+    bad_rows: u64,
+    refusal: Arc<OnceLock<Opening>>,
+}
+
+impl StoredBatch {
+    async fn store(&self, offer: &RowOffer) -> Result<Vec<u32>, RowsError> {
+        let taken =
+            rows::take(&self.pool, self.id, offer.first, &offer.keys, &offer.digests).await?.ok_or(RowsError::Lost)?;
+        let mut amounts = offer.amounts();
+        if !amounts.values.is_empty() && !taken.is_empty() {
+            let positions: HashSet<_> = taken.iter().collect();
+            for (amount, position) in amounts.values.iter_mut().zip(offer.first..) {
+                amount.take_if(|_| !positions.contains(&position));
+            }
+            rows::note_amounts(&self.pool, self.id, offer.first, &offer.keys, &amounts.values, &amounts.currencies)
+                .await?;
+        }
+        Ok(taken)
+    }
 }
 
 impl RowTaker for StoredBatch {
-    fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>> {
+    fn open<'a>(&'a self, origin: &'a Origin, key_type: &'a str) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
-            let taken = rows::take(&self.pool, self.id, offer.first, &offer.keys, &offer.digests).await;
-            taken
-                .map_err(RowsError::from)
-                .and_then(|taken| taken.ok_or(RowsError::Lost))
-                .map_err(|error| error_chain(&error))
+            let opening = open(&self.pool, self.id, origin, key_type).await?;
+            let Some(wait) = wait_after(opening) else { return Ok(()) };
+            self.refusal.get_or_init(|| opening);
+            Err(wait.to_string())
+        })
+    }
+
+    fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>> {
+        Box::pin(async move { self.store(offer).await.map_err(|error| error_chain(&error)) })
+    }
+
+    fn known_bad_rows(&self) -> u64 {
+        self.bad_rows
+    }
+
+    fn note_bad_rows<'a>(&'a self, bad: &'a [BadRow], are_left_out: bool) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let noted = rows::note_bad_rows(&self.pool, self.id, bad, are_left_out).await;
+            noted.map_err(|error| error_chain(&error))?.then_some(()).ok_or_else(|| RowsError::Lost.to_string())
         })
     }
 }

@@ -36,20 +36,63 @@ pub fn days_off(bytes: Vec<u8>) -> Result<BTreeSet<String>, NotText> {
     if days.is_empty() { at_end("the file has no date; write one a line, as 2026-12-25") } else { Ok(days) }
 }
 
-/// The date in any column of a line. A header is a line without digits before the first date.
+/// The date in any column of a line. A header stands before the first date, and has no number but years.
 fn of_line(line: &str, may_be_header: bool) -> Result<Option<String>, &'static str> {
     let line = line.split('#').next().unwrap_or_default();
     let words = line.split(|one: char| one.is_whitespace() || ",;|\"".contains(one)).filter(|word| !word.is_empty());
     let dates: BTreeSet<String> = words.clone().filter_map(|word| date(word.trim_end_matches(':'))).collect();
-    let is_header = may_be_header && !line.contains(|one: char| one.is_ascii_digit());
+    let is_header = may_be_header
+        && line
+            .split(|one: char| !one.is_ascii_digit())
+            .all(|number| number.is_empty() || (number.len() == 4 && number.starts_with("20")));
     match dates.len() {
         0 if is_header || words.count() == 0 => Ok(None),
         0 => Err(
             "this line has no valid date; write 2026-12-25, 25.12.2026, or 12-25 for every year, and put # before a comment",
         ),
+        1 if dates.iter().any(|day| has_range(line, day)) => Err(
+            "this line seems to have a range of days; give each day off a line of its own, and put # before a comment",
+        ),
         1 => Ok(dates.into_iter().next()),
         _ => Err("this line has several dates; give each day off a line of its own, and remove other dates"),
     }
+}
+
+/// True if the line's one date, `day`, is joined to another day, or if another day stands there without its year.
+fn has_range(line: &str, day: &str) -> bool {
+    const JOINTS: [&str; 21] = [
+        "-", "–", "—", "..", "...", "/", "&", "+", "to", "through", "thru", "till", "until", "and", "bis", "und", "au",
+        "et", "al", "tot", "t/m",
+    ];
+    let own = day.rsplit('-').next().and_then(|number| number.parse::<u8>().ok());
+    let is_other_day = |word: &&str| {
+        let numbers: Vec<_> =
+            word.split(|one: char| !one.is_ascii_digit()).filter_map(|number| number.parse::<u8>().ok()).collect();
+        numbers.iter().any(|number| (1..=31).contains(number)) && !numbers.iter().any(|number| Some(*number) == own)
+    };
+    let is_joint = |word: &&str| JOINTS.contains(&word.to_lowercase().as_str());
+    let words: Vec<_> =
+        line.split(|one: char| one.is_whitespace() || ",;|\"".contains(one)).filter(|word| !word.is_empty()).collect();
+    let Some(at) = words.iter().position(|word| date(word.trim_end_matches(':')).is_some()) else { return false };
+    let before: Vec<_> = words.iter().take(at).rev().copied().collect();
+    [before.as_slice(), words.get(at + 1..).unwrap_or_default()].iter().any(|side| match side {
+        [joint, rest @ ..] if is_joint(joint) => {
+            // A dash also stands before a name, as in "- 2. Weihnachtstag", whose number is far from the day.
+            let is_name = |word: &&str| {
+                rest.len() > 1
+                    && own > Some(5)
+                    && word
+                        .trim_end_matches(|one: char| !one.is_ascii_digit())
+                        .parse()
+                        .is_ok_and(|number: u8| number <= 2 && own < Some(27))
+            };
+            rest.iter().take(2).any(|word| is_other_day(word) && !is_name(word))
+        }
+        [word, ..] => {
+            is_other_day(word) && word.matches(['.', '-', '–']).count() + usize::from(word.starts_with(['-', '–'])) > 1
+        }
+        [] => false,
+    })
 }
 
 /// Dates with slashes are not read, because 03/04/2026 is another day in each country.
@@ -135,6 +178,10 @@ mod tests {
             (b"\xef\xbb\xbfname,date\r\n\"Friday, Good\",\"2027-03-26\"\r\n,\r\n", "2027-03-26"),
             (b"sep=;\rTag;Datum\rMari\xe4 Himmelfahrt;15.8.2027\r", "2027-08-15"),
             (&utf16, "2027-03-26"),
+            (
+                b"Feiertage 2027\n2027-05-01 - 1. Mai\n26.12.2027 - 2. Weihnachtstag\n7;2027-10-03;1",
+                "2027-05-01 2027-10-03 2027-12-26",
+            ),
             (&icalendar("DTSTART;VALUE=DATE:20271231\nDTEND;VALUE=DATE:20280102"), "2027-12-31 2028-01-01"),
             (&icalendar("DTSTART:20271231\nBEGIN:VALARM\nDURATION:PT5M\nEND:VALARM"), "2027-12-31"),
         ] {
@@ -149,6 +196,12 @@ mod tests {
             (b"2027-02-30", "line 1: this line has no valid date"),
             (b"2027-03-26\nEaster Monday", "line 2: this line has no valid date"),
             (b"2027-12-24 - 2027-12-26", "line 1: this line has several dates"),
+            (b"24.12. - 26.12.2027", "line 1: this line seems to have a range"),
+            (b"24.12.;26.12.2027;Weihnachten", "line 1: this line seems to have a range"),
+            (b"2027-12-24 to 26", "line 1: this line seems to have a range"),
+            (b"2027-12-24 -26", "line 1: this line seems to have a range"),
+            (b"2027-12-31 bis 2. Januar", "line 1: this line seems to have a range"),
+            (b"2027-12-24 through Dec 26", "line 1: this line seems to have a range"),
             (b"", "line 1: the file has no date"),
             (b"PK\x03\x04\0\0", "line 1: it has a NUL"),
             (b"BEGIN:VCALENDAR\nBEGIN:VEVENT", "line 2: the file ends before"),

@@ -1,5 +1,7 @@
 //! What the contract makes of an export that is empty, or much smaller than the last.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::job::contract::{Contract, SmallExportRule};
@@ -56,6 +58,29 @@ pub fn judge(contract: &Contract, size: Size, last: Option<Size>, overwrites: bo
         why,
         approved_by: None,
     })
+}
+
+/// The rows of each member of a set, by the name that `partner.toml` gives it.
+pub type MemberSizes = BTreeMap<String, u64>;
+
+/// Says which members of a set have shrunk too much since the `last` delivery. The set then waits for a person, and is never
+/// skipped, because its other members may have news.
+pub fn judge_members(
+    contract: &Contract,
+    sizes: &MemberSizes,
+    last: &MemberSizes,
+    overwrites: bool,
+) -> Option<SmallExport> {
+    let percent = contract.min_percent.filter(|_| contract.small != Some(SmallExportRule::Deliver));
+    let sentences = sizes.iter().filter_map(|(name, &rows)| {
+let before = *last.get(name).filter(|before| **before > 0)?;
+match (rows, contract.empty) {
+(0, Some(SmallExportRule::Deliver)) => None,
+(0, rule) if overwrites || rule == Some(SmallExportRule::Wait) => Some(format!("The member {name} is empty, and had {before} rows when it was delivered last.")),
+_ => percent.filter(|percent| u128::from(rows) * 100 < u128::from(before) * u128::from(*percent)).map(|percent| format!("The member {name} has {rows} rows, less than {percent} % of the {before} that were delivered last.")),
+} });
+    let why = sentences.reduce(|all, next| format!("{all} {next}"))?;
+    Some(SmallExport { size: sizes.values().sum(), skip: false, why, approved_by: None })
 }
 
 /// Returns a term of the contract that contradicts the others, and the reason.

@@ -15,6 +15,7 @@ const LONGEST: Duration = Duration::from_hours(24 * 3660);
 /// What `[destination.rules]` says about keeping and approving files.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is one setting")]
 pub struct KeepingRules {
     /// How long a file is kept after it was sent. Without this, a file is stored only while its delivery needs it.
     pub keep_seconds: Option<u64>,
@@ -22,6 +23,9 @@ pub struct KeepingRules {
     pub keep_clear_text: bool,
     /// A second person must approve each file.
     pub approval: bool,
+    /// No author of the job may have issued that person's token.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub independent_approver: bool,
     /// A file with the content of an earlier delivery waits for an approval.
     pub same_content_waits: bool,
 }
@@ -45,6 +49,7 @@ impl KeepingRules {
             keep_seconds: self.keep_seconds.max(other.keep_seconds),
             keep_clear_text: self.keep_clear_text && other.keep_clear_text,
             approval: self.approval || other.approval,
+            independent_approver: self.independent_approver || other.independent_approver,
             same_content_waits: self.same_content_waits || other.same_content_waits,
         }
     }
@@ -99,6 +104,8 @@ pub struct KeptFile {
     /// In sentences: the file is small, or has the content of another delivery.
     pub waits_because: Option<String>,
     pub approved_by: Option<String>,
+    /// The author of the job who had issued the approver's token, if one had.
+    pub token_issued_by: Option<String>,
     #[serde(default, with = "time::serde::rfc3339::option")]
     pub approved_at: Option<OffsetDateTime>,
 }

@@ -37,6 +37,18 @@ pub struct KeyedQuery {
     /// The columns that identify a row.
     pub row_key: Vec<String>,
     pub send: SendRule,
+    /// A file has at most this many rows. The others stay owed, and go into the next file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_rows: Option<u32>,
+    /// True under `bad_rows = "hold"`: a file leaves without the rows on which its builder fails.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub holds_bad_rows: bool,
+    /// The column whose values are summed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub amount: Option<String>,
+    /// The column that has each row's currency, or one currency for all, such as `EUR`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub currency: Option<String>,
 }
 
 impl KeyedQuery {
@@ -52,6 +64,9 @@ pub struct RowRules {
     pub queries: BTreeMap<String, KeyedQuery>,
     /// A purge removes the record of rows that left longer ago than this. Without it, the record stays.
     pub keep_seconds: Option<u64>,
+    /// A host balances the record against the source each day, and looks this far back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub balance_seconds: Option<u64>,
 }
 
 impl RowRules {
@@ -78,6 +93,12 @@ pub struct RowConditions {
     /// The digest of the queries in force.
     pub query_digest: Option<String>,
     pub waits: Option<RowsWait>,
+    /// The digests of the versions that deliver to another receiver than the one in force.
+    #[serde(default)]
+    pub misdirected_versions: Vec<String>,
+    /// An earlier build has left notes about the destination's sources.
+    #[serde(default)]
+    pub has_source_notes: bool,
     /// This is known only for a queued job that sends a kept file.
     pub obstacle: Option<RowsObstacle>,
 }
@@ -90,22 +111,47 @@ impl RowConditions {
     }
 }
 
-/// Why rows may have left that the record lacks.
+/// Why the record may no longer say which rows the partner has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RowsWait {
     Restored,
     EarlierFiles,
+    OtherReceiver,
+    OtherSource,
+    OtherKeyType,
+    Takeover,
+    Purged,
 }
 
 impl RowsWait {
+    /// True if a person ends the wait with yes or no, and not by adding rows to the record.
+    pub const fn is_question(self) -> bool {
+        !matches!(self, Self::Restored | Self::EarlierFiles)
+    }
+
     pub const fn sentence(self) -> &'static str {
         match self {
             Self::Restored => {
-                "The database was restored, so the record of rows may lack some that have left. Jobs wait until a person has added them with `waybill row skip`, and has run `waybill row confirm`."
+                "The database was restored, so the record of rows may lack some that have left. Jobs wait until a person has added them with `waybill row skip --keys`, and has run `waybill row confirm`."
             }
             Self::EarlierFiles => {
-                "The destination has sent files before it had this row_key, and their rows would leave again. Jobs wait until a person has recorded them with `waybill row skip`, and has run `waybill row confirm`."
+                "The destination has sent files before it had this row_key, and their rows would leave again. Jobs wait until a person has recorded them with `waybill row skip --keys`, and has run `waybill row confirm`."
+            }
+            Self::OtherReceiver => {
+                "The destination has a new address. Is this the same receiver? If yes, rows that have left stay withheld. If no, every row that the query returns goes to the new receiver, also those that were written off or held. Jobs wait for `waybill row confirm --answer yes|no`."
+            }
+            Self::OtherSource => {
+                "A query reads another database. Does it have the same rows under the same keys? If yes, rows that have left stay withheld. If no, every row that the query returns leaves. Jobs wait for `waybill row confirm --answer yes|no`."
+            }
+            Self::OtherKeyType => {
+                "A column of the row_key has another type. Is every key spelt exactly as before, with the same blanks and zeros? If yes, the record goes on. If no, a new record begins, to which you add the rows that have left. Jobs wait for `waybill row confirm --answer yes|no`."
+            }
+            Self::Takeover => {
+                "Another destination has sent rows under this name or to this folder. Does this one send the same rows to the same receiver, in its place? If yes, it takes over the record of rows. If no, every row that the query returns leaves. Jobs wait for `waybill row confirm --answer yes|no`."
+            }
+            Self::Purged => {
+                "A job has new parameters, and a purge has forgotten old rows. Has the partner got the old rows that these parameters select? If yes, the query goes on from the last file. If no, it begins in 1970, and forgotten rows leave again. Jobs wait for `waybill row confirm --answer yes|no`."
             }
         }
     }

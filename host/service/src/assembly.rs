@@ -15,6 +15,7 @@ use waybill_attempt::SharedResources;
 use waybill_broker::{Nats, Publisher, Receiver};
 use waybill_delivery::{RetrySettings, Worker, WorkerParts};
 use waybill_operations::owed::watcher::Watcher;
+use waybill_operations::rows::Balancer;
 use waybill_outbox::{DispatcherSettings, DrainPolicy};
 use waybill_plugin::Registry;
 use waybill_remote::{SessionCache, SessionLimits};
@@ -26,6 +27,7 @@ use waybill_upkeep::{
     self as upkeep, Duties, Reconciler, ReconcilerSettings, Recovery, RecoverySettings, StreamKeeper,
 };
 use waybill_web::links::ConsoleAddress;
+use waybill_web::notify::HeartbeatUrl;
 use waybill_web::{CurrentProvider, Server};
 
 use crate::channels::{Channels, DrainParts};
@@ -34,6 +36,7 @@ use crate::config::Config;
 use crate::expiries::Expiries;
 use crate::heartbeat::Heartbeat;
 use crate::reload::LastReload;
+use crate::self_check::{FailedRuns, SelfCheck};
 use crate::{database, logins};
 
 /// How long a received wake-up is kept from other workers; policy and claim fit into it many times.
@@ -89,6 +92,7 @@ impl Assembly<'_> {
         let sessions = SessionCache::with_logins(SessionLimits::default(), idle, logins::across_hosts(&pool));
         let spool = Spool::open(&data.join("spool"))?;
         let fetcher = AnswerFetcher {
+            memories: waybill_answers::FolderMemories::default(),
             pool: pool.clone(),
             registry: self.registry.clone(),
             sessions: sessions.clone(),
@@ -97,6 +101,13 @@ impl Assembly<'_> {
             stop: self.stop.clone(),
         };
         self.duties.every("answer_fetcher", POLL, fetcher, AnswerFetcher::run_once);
+        let balancer = Balancer { pool: pool.clone(), registry: self.registry.clone(), stop: self.stop.clone() };
+        self.duties.every(
+            "balancer",
+            Duration::from_secs(self.config.watcher.every_seconds.into()),
+            balancer,
+            |duty| Box::pin(duty.run_once()),
+        );
         let parts = WorkerParts {
             keeper_pool: self.open(Role::Worker, 4).await?,
             receiver: Receiver::new(pool.clone(), &self.name, HOLD).with_nats(self.nats.clone()),
@@ -155,17 +166,7 @@ impl Assembly<'_> {
         self.duties.every("sweeper", seconds(config.sweeper.every_seconds), sweeper, |duty| Box::pin(duty.run_once()));
         let scheduler = upkeep::Scheduler { pool: pool.clone(), registry: self.registry.clone() };
         self.duties.every("scheduler", POLL, scheduler, |duty| Box::pin(duty.run_once()));
-        let settings = &config.watcher;
-        let watcher = Watcher {
-            pool: pool.clone(),
-            quiet: seconds(settings.quiet_seconds.into()),
-            unknown_for: seconds(settings.unknown_seconds.into()),
-        };
-        self.duties.every("watcher", seconds(settings.every_seconds.into()), watcher.clone(), |duty| {
-            Box::pin(duty.run_once())
-        });
-        self.duties
-            .every("checks", seconds(settings.checks_every_seconds.into()), watcher, |duty| Box::pin(duty.examine()));
+        self.watcher(&pool)?;
         self.duties.every(
             "uploads",
             seconds(config.recovery.every_seconds),
@@ -176,6 +177,37 @@ impl Assembly<'_> {
             let keeper = StreamKeeper::new(nats, pool);
             self.duties.every("stream_keeper", seconds(2), keeper, |duty| Box::pin(duty.run_once()));
         }
+        Ok(())
+    }
+
+    /// The watcher, and the host's check of itself. The drains must have been added.
+    fn watcher(&mut self, pool: &Pool) -> anyhow::Result<()> {
+        let (settings, seconds) = (&self.config.watcher, |count: u32| Duration::from_secs(count.into()));
+        let watcher = Watcher {
+            pool: pool.clone(),
+            quiet: seconds(settings.quiet_seconds),
+            unknown_for: seconds(settings.unknown_seconds),
+        };
+        let (of_watcher, of_checks) = (FailedRuns::default(), FailedRuns::default());
+        let self_check = SelfCheck {
+            host: self.name.clone(),
+            settings: settings.clone(),
+            recovery: pool.clone(),
+            dispatcher: self.pool(&[Role::Dispatcher]).context("the dispatcher has not logged in")?,
+            failed_runs: [of_watcher.clone(), of_checks.clone()],
+            channels: self.channels.as_ref().context("the channels are not set up")?.direct.subscribe(),
+            heartbeat_url: settings.heartbeat_url.as_deref().map(HeartbeatUrl::new).transpose()?,
+        };
+        self.duties.add_endless(self_check.run());
+        self.duties.every(
+            "watcher",
+            seconds(settings.every_seconds),
+            (watcher.clone(), of_watcher),
+            |(duty, failed)| Box::pin(failed.count(duty.run_once())),
+        );
+        self.duties.every("checks", seconds(settings.checks_every_seconds), (watcher, of_checks), |(duty, failed)| {
+            Box::pin(failed.count(duty.examine()))
+        });
         Ok(())
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use tokio::sync::{Mutex, Notify, mpsc};
+use tokio::sync::{Mutex, Notify, mpsc, watch};
 use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
 use waybill_outbox::{Drain, DrainPolicy};
@@ -33,6 +33,8 @@ pub(crate) struct DrainParts {
 
 pub(crate) struct Channels {
     parts: DrainParts,
+    /// The channels of mail and chat that are in force and enabled.
+    pub direct: watch::Sender<Vec<Arc<notify::Channel>>>,
     /// Takes each new drain with the name of its duty.
     starter: mpsc::UnboundedSender<(&'static str, Drain)>,
     /// Those of the drains that run.
@@ -46,6 +48,7 @@ pub(crate) struct Channels {
 /// Drains that are ready to run. Dropping them has no effect.
 pub(crate) struct PreparedChannels {
     drains: Vec<Drain>,
+    direct: Vec<Arc<notify::Channel>>,
     subscriptions: Vec<Subscription>,
     retire: CancellationToken,
 }
@@ -55,7 +58,14 @@ impl Channels {
     pub fn new(parts: DrainParts, every: Duration, duties: &mut Duties) -> Self {
         let (starter, started) = mpsc::unbounded_channel();
         duties.add(run_drains(started, every, parts.stop.clone()));
-        Self { parts, starter, subscriptions: Vec::new(), is_unconfirmed: false, retire: CancellationToken::new() }
+        Self {
+            parts,
+            direct: watch::Sender::default(),
+            starter,
+            subscriptions: Vec::new(),
+            is_unconfirmed: false,
+            retire: CancellationToken::new(),
+        }
     }
 
     /// Checks the channels' settings, and reads their secrets.
@@ -66,20 +76,34 @@ impl Channels {
             drains
                 .push(webhooks::drain(one, pool.clone(), owner, *policy, console.clone(), retire.clone())?.checked()?);
             let (name, types) = (one.name.clone(), one.events.clone());
-            subscriptions.push(Subscription { kind: "webhook", name, types, tenant: one.tenant });
+            subscriptions.push(Subscription {
+                kind: "webhook",
+                name,
+                types,
+                tenant: one.tenant,
+                recipients: Vec::new(),
+            });
         }
+        let mut direct = Vec::new();
         for one in &config.notify {
-            let channel = notify::Channel::new(one, console.clone())?;
+            let channel = Arc::new(notify::Channel::new(one, console.clone())?);
+            direct.extend(one.enabled.then(|| Arc::clone(&channel)));
             drains.push(channel.drain(pool.clone(), owner, *policy, retire.clone()).checked()?);
             let types = notify::EVENTS.into_iter().filter(|_| one.enabled).map(str::to_owned).collect();
-            subscriptions.push(Subscription { kind: "notify", name: one.name.clone(), types, tenant: None });
+            subscriptions.push(Subscription {
+                kind: "notify",
+                name: one.name.clone(),
+                types,
+                tenant: None,
+                recipients: one.to.clone(),
+            });
         }
-        Ok(PreparedChannels { drains, subscriptions, retire })
+        Ok(PreparedChannels { drains, direct, subscriptions, retire })
     }
 
     /// Puts the prepared channels in force. After an error, the earlier drains go on.
     pub async fn replace(&mut self, by: PreparedChannels) -> anyhow::Result<()> {
-        let PreparedChannels { drains, subscriptions, retire } = by;
+        let PreparedChannels { drains, direct, subscriptions, retire } = by;
         self.refuse_stranding(&subscriptions).await?;
         self.subscribe(&subscriptions).await?;
         std::mem::replace(&mut self.retire, retire).cancel();
@@ -88,6 +112,7 @@ impl Channels {
             drop(self.starter.send((subscription.kind, drain)));
         }
         self.subscriptions = subscriptions;
+        self.direct.send_replace(direct);
         Ok(())
     }
 

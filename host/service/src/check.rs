@@ -17,6 +17,7 @@ use waybill_remote::SecretRef;
 use waybill_rules::job::status::Role;
 use waybill_store::hosts::HostRole;
 use waybill_web::check as web;
+use waybill_web::notify::HeartbeatUrl;
 
 use crate::config::{self, Config};
 
@@ -41,6 +42,7 @@ pub fn host_faults(config: &Config, with_secrets: bool) -> Vec<String> {
     faults.extend(waybill_outbox::check_settings(&dispatcher).err().map(|error| format!("[dispatcher] {error}")));
     let of_web = web::http(&config.http, with_secrets && config.http.listen.is_some())
         .into_iter()
+        .chain(config.watcher.heartbeat_url.as_deref().and_then(|url| HeartbeatUrl::new(url).err()))
         .chain(config.webhook.iter().flat_map(|one| web::webhook(one, with_secrets && drains)))
         .chain(config.notify.iter().flat_map(|one| web::notify(one, with_secrets && drains)));
     faults.extend(of_web.map(|fault| fault.0));

@@ -1,4 +1,4 @@
-//! Finds the expiry times of the certificates and OpenPGP keys that a host uses.
+//! Finds the expiry times of the certificates, tokens and OpenPGP keys that a host uses.
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -33,6 +33,11 @@ impl Expiries {
         for bundle in registry.bundles() {
             for destination in &bundle.destinations {
                 files.extend(destination.account().facts().certificate_files.iter().cloned());
+                all.extend(destination.account().token_ends_at().map(|at| Expiry {
+                    what: format!("the SAS token of {}", destination.name),
+                    at: Some(Timestamp(at)),
+                    unusable: None,
+                }));
                 let of_answers = destination.answer_rules().map(|rules| rules.digest.clone());
                 let known = (destination.id, destination.digests.settings.clone(), of_answers);
                 if !keys.contains_key(&known) {

@@ -13,5 +13,6 @@ mod logins;
 mod parsing;
 pub mod reference;
 mod reload;
+mod self_check;
 mod tables;
 mod variables;

@@ -170,11 +170,20 @@ pub struct Watcher {
     pub quiet_seconds: u32,
     /// An unknown outcome is announced once it has lasted for this long, or has missed its deadline.
     pub unknown_seconds: u32,
+    /// An address that a host with the role `upkeep` calls with GET, as often as it runs the checks, while the installation can
+    /// work and send its messages. The service there raises the alarm when the calls stop.
+    pub heartbeat_url: Option<String>,
 }
 
 impl Default for Watcher {
     fn default() -> Self {
-        Self { every_seconds: 5, checks_every_seconds: 30, quiet_seconds: 30, unknown_seconds: 1800 }
+        Self {
+            every_seconds: 5,
+            checks_every_seconds: 30,
+            quiet_seconds: 30,
+            unknown_seconds: 1800,
+            heartbeat_url: None,
+        }
     }
 }
 

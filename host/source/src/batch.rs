@@ -40,6 +40,11 @@ impl Batch {
         })
     }
 
+    /// The text of the value at this position. It is empty for a null.
+    pub fn text_at(&self, value: usize) -> &str {
+        self.text.get(self.end_of(value) as usize..self.end_of(value + 1) as usize).unwrap_or_default()
+    }
+
     /// A copy of the values at these positions.
     #[must_use]
     pub fn slice(&self, values: std::ops::Range<usize>) -> Self {

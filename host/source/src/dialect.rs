@@ -98,3 +98,21 @@ impl Drivers {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_is_found_only_where_it_can_cut_the_result_short() {
+        for (sql, expected) in [
+            ("SELECT * FROM t limit 10", Some(10)),
+            ("SELECT * FROM t FETCH FIRST 1 ROW ONLY", Some(1)),
+            ("SELECT * FROM (SELECT * FROM t LIMIT :most::int) AS s", Some(7)),
+            ("SELECT * FROM t LIMIT 0, 25", Some(25)),
+            ("SELECT (SELECT a FROM u LIMIT 1), 'LIMIT 5', credit_limit, 3 FROM t -- LIMIT 9", None),
+        ] {
+            assert_eq!(query::limit(&PostgresLexer, sql, &[("most".to_owned(), "7".to_owned())]), expected, "{sql}");
+        }
+    }
+}

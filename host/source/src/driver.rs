@@ -1,5 +1,6 @@
 //! What each kind of database provides.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use waybill_spool::Spool;
 
 use crate::query::BoundQuery;
 use crate::stream::StreamedRows;
-use crate::{Column, SourceError};
+use crate::{Column, Origin, SourceError};
 
 /// The time for connecting and logging in, unless the address gives another.
 pub(crate) const CONNECT_WITHIN: Duration = Duration::from_secs(15);
@@ -32,7 +33,11 @@ pub(crate) struct Description {
     pub columns: Vec<Column>,
     /// The time zone and other settings that the query runs with, in words.
     pub conventions: String,
+    pub origin: Origin,
 }
+
+/// The columns of each query's `row_key`.
+pub(crate) type RowKeys = Arc<BTreeMap<String, Vec<String>>>;
 
 /// How a destination's queries are run.
 #[derive(Clone, Default)]
@@ -42,6 +47,7 @@ pub(crate) struct Settings {
     /// No query is opened beside another in the same snapshot.
     pub one_query: bool,
     pub spool: Option<Spool>,
+    pub row_keys: RowKeys,
 }
 
 impl Settings {

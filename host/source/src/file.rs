@@ -67,6 +67,14 @@ impl FileRows {
         Ok(Self { columns: columns.into(), rows: rows.into(), given: 0, batches: 0 })
     }
 
+    /// Each row so many times in succession, which keeps sorted rows sorted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn repeated(&self, times: usize) -> Self {
+        let rows = self.rows.iter().flat_map(|row| std::iter::repeat_n(row.clone(), times));
+        Self { rows: rows.collect(), ..self.clone() }
+    }
+
     pub fn count(&self) -> usize {
         self.rows.len()
     }

@@ -15,6 +15,7 @@ mod driver;
 mod file;
 mod mysql;
 mod notation;
+mod origin;
 mod postgres;
 mod query;
 mod stream;
@@ -31,6 +32,7 @@ pub use dialect::{Dialect, check_query, parameters};
 pub use digests::{KeyFault, RowDigester, RowSecret, key_columns};
 pub use file::FileRows;
 use futures::future::BoxFuture;
+pub use origin::Origin;
 pub use typed_rows::RowsFault;
 pub use uploaded::UploadedRows;
 use uuid::Uuid;
@@ -68,6 +70,12 @@ pub trait Rows: Send {
     /// unknown.
     #[doc(hidden)]
     fn exact_type(&self, _column: usize) -> Option<&'static str> {
+        None
+    }
+
+    /// `None` for rows that come from no database.
+    #[doc(hidden)]
+    fn origin(&self) -> Option<&Origin> {
         None
     }
 
@@ -231,6 +239,14 @@ impl Queries {
         Self { known_parameters: Arc::new(by_query), ..self }
     }
 
+    /// Names the columns of each query's `row_key`, whose spelling must never change.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_row_keys(mut self, by_query: BTreeMap<String, Vec<String>>) -> Self {
+        self.settings.row_keys = Arc::new(by_query);
+        self
+    }
+
     /// Sets the time zone in which queries to PostgreSQL run. Without one, they run in their database's own.
     #[must_use]
     pub fn in_time_zone(mut self, zone: Option<String>) -> Self {
@@ -294,10 +310,16 @@ impl Queries {
     /// Has each query's database describe it without running it. `within` is the time limit for each. Parameters other
     /// than the tenant need no values.
     pub fn describe(&self, within: Duration) -> BoxFuture<'_, Vec<Described>> {
+        Box::pin(async move { self.examine(within).await.into_iter().map(|(described, _)| described).collect() })
+    }
+
+    /// Like [`Self::describe`], with what each query's database says of itself.
+    #[doc(hidden)]
+    pub fn examine(&self, within: Duration) -> BoxFuture<'_, Vec<(Described, Option<Origin>)>> {
         Box::pin(async move {
             let mut described = Vec::with_capacity(self.by_name.len());
             for (name, query) in self.by_name.iter() {
-                let mut conventions = None;
+                let (mut conventions, mut origin) = (None, None);
                 let describe = async {
                     let (dialect, url) = self.check(name, query)?;
                     let bound = query::bind_nothing(dialect.lexer(), name, &query.sql, self.tenant)?;
@@ -306,12 +328,14 @@ impl Queries {
                     let snapshot = Drivers::default().of(dialect).snapshot(url, settings);
                     let description = snapshot.describe(name, bound).await?;
                     conventions = Some(description.conventions);
+                    origin =
+                        Some(Origin { limit: query::limit(dialect.lexer(), &query.sql, &[]), ..description.origin });
                     Ok(description.columns)
                 };
                 let columns = tokio::time::timeout(within, describe)
                     .await
                     .unwrap_or_else(|_| Err(SourceError::NotDescribed { query: name.clone(), within }));
-                described.push(Described { query: name.clone(), columns, conventions });
+                described.push((Described { query: name.clone(), columns, conventions }, origin));
             }
             described
         })
@@ -336,7 +360,9 @@ impl Queries {
             let (dialect, url) = self.check(name, query)?;
             let bound = query::bind(dialect.lexer(), name, &query.sql, self.tenant, parameters)?;
             let snapshot = self.snapshot(dialect, url);
-            Ok(Box::new(snapshot.open(name, bound).await?) as Box<dyn Rows>)
+            let mut rows = snapshot.open(name, bound).await?;
+            rows.origin.limit = query::limit(dialect.lexer(), &query.sql, parameters);
+            Ok(Box::new(rows) as Box<dyn Rows>)
         })
     }
 }

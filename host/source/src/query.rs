@@ -3,6 +3,8 @@
 //! Databases differ in where those begin and end, so each driver brings a [`Lexer`].
 
 use uuid::Uuid;
+use waybill_rules::rows::DELIVERED_UNTIL;
+use waybill_rules::schedule::PERIOD;
 
 use super::SourceError;
 
@@ -108,6 +110,36 @@ pub(crate) fn bind(
 pub(crate) fn bind_nothing(lexer: &dyn Lexer, query: &str, sql: &str, tenant: Uuid) -> Result<BoundQuery, SourceError> {
     let parameters: Vec<_> = parameters(lexer, sql).map(|name| (name.to_owned(), String::new())).collect();
     bind(lexer, query, sql, tenant, &parameters)
+}
+
+/// True of the parameters that the host fills with times.
+pub(crate) fn is_time(name: &str) -> bool {
+    name == DELIVERED_UNTIL || PERIOD.contains(&name)
+}
+
+/// The number after the last `LIMIT` or `FETCH FIRST`. A subquery's `LIMIT 1` picks a value, and does not count.
+pub(crate) fn limit(lexer: &dyn Lexer, sql: &str, parameters: &[(String, String)]) -> Option<u64> {
+    let (mut at, mut depth, mut awaits_number, mut found) = (0, 0, false, None);
+    while let Some((before, rest)) = sql.split_at_checked(at)
+        && let Some(first) = rest.chars().next()
+    {
+        let word = rest.split(|one| !is_in_word(one)).next().unwrap_or_default();
+        if let Some(skipped) = lexer.comment(rest).or_else(|| lexer.quotation(before, rest)) {
+            at += skipped;
+        } else if word.is_empty() {
+            depth += i32::from(first == '(') - i32::from(first == ')');
+            at += first.len_utf8();
+        } else {
+            let given = parameters.iter().find(|(name, _)| before.ends_with(':') && name == word);
+            let number = given.map_or(word, |(_, value)| value).parse().ok().filter(|_| awaits_number);
+            found = number.filter(|number| *number > 1 || depth == 0).or(found);
+            at += word.len();
+            // MySQL writes an offset first, as in `LIMIT 0, 10`.
+            awaits_number = ["limit", "first", "next"].iter().any(|one| word.eq_ignore_ascii_case(one))
+                || (number.is_some() && sql.get(at..).is_some_and(|after| after.trim_start().starts_with(',')));
+        }
+    }
+    found
 }
 
 /// A segment of a query's text.

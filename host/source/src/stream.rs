@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 use waybill_spool::{Spool, SpoolError};
 
-use crate::{Batch, Column, Rows, SourceError, Value};
+use crate::{Batch, Column, Origin, Rows, SourceError, Value};
 
 /// Bytes of values at which a batch is closed.
 pub(crate) const BATCH_BYTES: usize = 96 << 10;
@@ -24,6 +24,7 @@ pub(crate) type BatchSender = mpsc::Sender<Result<Batch, SourceError>>;
 pub(crate) struct StreamedRows {
     columns: Vec<Column>,
     exact_types: Vec<&'static str>,
+    pub origin: Origin,
     query: String,
     /// Ends with an empty batch. Closing without one is an error, so that a dead task cannot cause a short file.
     batches: mpsc::Receiver<Result<Batch, SourceError>>,
@@ -40,12 +41,14 @@ impl StreamedRows {
         query: &str,
         columns: Vec<Column>,
         exact_types: Vec<&'static str>,
+        origin: Origin,
         read: impl FnOnce(BatchSender) -> F,
     ) -> Self {
         let (sender, batches) = mpsc::channel(QUEUED_BATCHES);
         Self {
             columns,
             exact_types,
+            origin,
             query: query.to_owned(),
             batches,
             ended: false,
@@ -77,7 +80,7 @@ impl StreamedRows {
         }
         let rows = self.handed_over;
         let file = draft.finish().await.map_err(|error| failed(rows, error))?;
-        Ok(Self::start(&self.query, self.columns, self.exact_types, |batches| async move {
+        Ok(Self::start(&self.query, self.columns, self.exact_types, self.origin, |batches| async move {
             for (offset, text_bytes, length) in places {
                 let batch = file.read_at(offset, length).await.map_err(|error| failed(rows, error)).map(|bytes| {
                     let (text, cells) = bytes.split_at(text_bytes);
@@ -99,6 +102,10 @@ impl StreamedRows {
 impl Rows for StreamedRows {
     fn columns(&self) -> &[Column] {
         &self.columns
+    }
+
+    fn origin(&self) -> Option<&Origin> {
+        Some(&self.origin)
     }
 
     fn exact_type(&self, column: usize) -> Option<&'static str> {

@@ -7,7 +7,7 @@ use waybill_api::requests::fields::{Limit, Words};
 use waybill_operations::answers::{AnswerDetails, part_in_words, result_of_part, state_in_words};
 use waybill_operations::words::{bounded, counted};
 use waybill_rules::job::status::Role;
-use waybill_store::answers::read::{Answer, AnswerState};
+use waybill_store::answers::read::{AnswerState, FetchedAnswer};
 
 use super::arguments::{By, Tenant, job_name, words};
 use super::backend::Backend;
@@ -66,6 +66,9 @@ Exit code 0: it needs no person any more; 3: no such answer."
     Dismiss {
         #[command(flatten)]
         target: OneAnswer,
+        /// Also dismiss all earlier answers of its destination.
+        #[arg(long)]
+        and_earlier: bool,
         /// The reason, for the record.
         #[arg(long, value_name = "WORDS", value_parser = words)]
         reason: String,
@@ -125,8 +128,8 @@ impl AnswerCommand {
                 let request = TieAnswer { answer, job, part, reason: Words(reason) };
                 output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
             }
-            Self::Dismiss { target: OneAnswer { answer, tenant }, reason, by } => {
-                let request = DismissAnswer { answer, reason: Words(reason) };
+            Self::Dismiss { target: OneAnswer { answer, tenant }, and_earlier, reason, by } => {
+                let request = DismissAnswer { answer, and_earlier, reason: Words(reason) };
                 output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
             }
             Self::Fetch { destination, tenant, by } => {
@@ -156,11 +159,11 @@ impl AnswerCommand {
     }
 }
 
-fn listed(answers: &[Answer], next: Option<&str>, needs_person: bool) -> String {
+fn listed(answers: &[FetchedAnswer], next: Option<&str>, needs_person: bool) -> String {
     if answers.is_empty() {
         return if needs_person { "No answer needs a person." } else { "No answer was fetched." }.to_owned();
     }
-    let entry = |one: &Answer| {
+    let entry = |one: &FetchedAnswer| {
         let needs = if one.needs_person { "Needs a person. " } else { "" };
         let (name, state) = (bounded(&one.name, 200), state_in_words(one));
         format!("{}  {}  {}  {name}\n    {needs}{state}", one.answer, one.fetched_at, one.destination_name)

@@ -93,6 +93,7 @@ impl Backend {
         let caller = Caller {
             name,
             is_identified: false,
+            token: None,
             grants: Grants::everything(),
             origin,
             request_id: uuid::Uuid::new_v4().to_string(),

@@ -48,10 +48,12 @@ impl Migrate {
             }
         };
         let form = if self.plain_passwords { PasswordForm::Plain } else { PasswordForm::Verifier };
+        let mut generated = None;
         let passwords = match &self.passwords {
             Some(file) => {
-                let passwords = super::passwords::complete(file)
+                let (passwords, lines) = super::passwords::complete(file)
                     .with_context(|| format!("{} cannot be used for the passwords", file.display()))?;
+                generated = lines.map(|lines| (file, lines));
                 Some((passwords, format!("each login has the password that is in {}", file.display())))
             }
             None if self.passwords_from_env => {
@@ -63,6 +65,13 @@ impl Migrate {
         };
         let did = store::migrate(&url).await.context("the database was not migrated")?;
         if let Some((passwords, done)) = passwords {
+            if let Some(warning) = super::passwords::spare_neighbors(&url, &passwords, generated.is_some()).await? {
+                output.notice(&warning);
+            }
+            if let Some((file, lines)) = generated {
+                super::passwords::append(file, &lines)
+                    .with_context(|| format!("{} cannot be used for the passwords", file.display()))?;
+            }
             let hint =
                 if self.plain_passwords { "" } else { " (if the server refuses verifiers, add --plain-passwords)" };
             store::set_passwords(&url, &passwords, form)

@@ -20,6 +20,7 @@ mod migrate;
 mod monitoring;
 mod names;
 mod output;
+mod owed_rows;
 mod partner;
 mod passwords;
 mod plugin;

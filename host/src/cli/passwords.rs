@@ -8,8 +8,8 @@ use waybill_rules::job::status::Role;
 use waybill_service::config::{password, password_file, password_variable};
 use waybill_store::{PasswordForm, read_secret};
 
-/// Returns each login's password. Missing ones are generated and written to the file before any is set, so none can be lost.
-pub(super) fn complete(path: &Path) -> anyhow::Result<Vec<(Role, String)>> {
+/// Returns each login's password. Missing ones are generated, and the lines that the file needs for them come second.
+pub(super) fn complete(path: &Path) -> anyhow::Result<(Vec<(Role, String)>, Option<String>)> {
     let text = match std::fs::read_to_string(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         read => read?,
@@ -34,12 +34,33 @@ pub(super) fn complete(path: &Path) -> anyhow::Result<Vec<(Role, String)>> {
         passwords.push((role, password));
     }
     // A file that lacks nothing may be read-only, as a mounted secret is.
-    if !added.trim().is_empty() {
-        let mut file = std::fs::File::options().append(true).create(true).mode(0o600).open(path)?;
-        file.write_all(added.as_bytes())?;
-        file.sync_all()?;
-    }
-    Ok(passwords)
+    Ok((passwords, Some(added).filter(|lines| !lines.trim().is_empty())))
+}
+
+/// Adds generated passwords to their file. That comes before any is set, so that none can be lost.
+pub(super) fn append(path: &Path, lines: &str) -> std::io::Result<()> {
+    let mut file = std::fs::File::options().append(true).create(true).mode(0o600).open(path)?;
+    file.write_all(lines.as_bytes())?;
+    file.sync_all()
+}
+
+/// Refuses passwords with which a later installation would lock out an earlier one. For a rotation, it returns a warning.
+pub(super) async fn spare_neighbors(
+    url: &str,
+    passwords: &[(Role, String)],
+    are_generated: bool,
+) -> anyhow::Result<Option<String>> {
+    let Some(neighbors) = waybill_store::locked_out_by(url, passwords).await? else { return Ok(None) };
+    let databases = neighbors.databases.join(", ");
+    anyhow::ensure!(
+        !neighbors.came_first || !(neighbors.is_new_here || are_generated),
+        "the database is migrated, but no password was changed, because that would lock out the installation in the database \
+         {databases}. All databases of a cluster share Waybill's logins. Use the same passwords here, or a cluster of its own. \
+         To change them for all, run this command for the oldest database"
+    );
+    Ok(Some(format!(
+        "The installation in the database {databases} shares these logins. Give it the new passwords too."
+    )))
 }
 
 /// The passwords with which a host would log in here.

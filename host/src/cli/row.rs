@@ -8,13 +8,16 @@ use anyhow::Context as _;
 use waybill_api::Operation as _;
 use waybill_api::requests::fields::Words;
 use waybill_api::requests::job_reads::ShowJob;
-use waybill_api::requests::rows::{ConfirmRows, FindRow, ReleaseRows, SkipRows};
+use waybill_api::requests::owed_rows::LookUpRows;
+use waybill_api::requests::rows::{ConfirmRows, FindRow, ReleaseRows, SkipRows, YesOrNo};
+use waybill_operations::row_words::{LOOKED_UP_COLUMNS, looked_up_cells};
 use waybill_operations::rows::{FoundRow, MOST_KEY_BYTES};
 use waybill_operations::words::{at, bounded};
 
 use super::arguments::{By, Tenant, UsageError, job_name, pair, words};
 use super::backend::Backend;
-use super::output::{Ended, Output};
+use super::output::{Ended, Output, table};
+use super::owed_rows::{Balance, Owed};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum RowCommand {
@@ -26,8 +29,11 @@ pub(super) enum RowCommand {
     )]
     Find {
         /// One value for each column of the row's key, as the query returns it. Each can also be written as COLUMN=VALUE.
-        #[arg(required = true, allow_negative_numbers = true)]
+        #[arg(required_unless_present = "key_file", allow_negative_numbers = true)]
         key: Vec<String>,
+        /// Say in one line each how the rows in this file stand. It has one key a line, and at most 10,000.
+        #[arg(long = "keys", value_name = "FILE", requires = "destination")]
+        key_file: Option<PathBuf>,
         /// The destination's name or id [default: all].
         #[arg(long)]
         destination: Option<String>,
@@ -39,6 +45,19 @@ pub(super) enum RowCommand {
         #[command(flatten)]
         by: By,
     },
+    /// Check the record against the source, and say how many rows are delivered, on the way, owed and written off.
+    ///
+    /// It sends nothing. It finds the rows that no run would take, such as those that were entered late.
+    #[command(
+        after_help = "Examples:\n  waybill row balance acme\n  waybill row balance acme --send --reason 'entered late'\n\n\
+Exit code 0: no owed row needs a person; 4: some do; 5: the source could not be read."
+    )]
+    Balance(Balance),
+    /// List the rows that a destination owes, and why.
+    ///
+    /// It needs the role downloader, and is recorded in the audit.
+    #[command(after_help = "Example:\n  waybill row owed acme --as ada@example.com")]
+    Owed(Owed),
     /// Record the rows that a query returns now as sent, without sending them.
     #[command(after_help = "Examples:\n  waybill row skip acme --reason 'the old tool has sent them' --dry-run\n  \
 waybill row skip acme --keys received.csv --reason 'the partner has listed them'")]
@@ -46,10 +65,16 @@ waybill row skip acme --keys received.csv --reason 'the partner has listed them'
         /// The destination's name or id.
         destination: String,
         #[command(flatten)]
-        decision: Decision,
+        decision: RowDecision,
         /// A parameter of the query. It overrides that of the next scheduled run. Repeat for several.
         #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
         scope: Vec<(String, String)>,
+        /// State that every row which the query returns has left. While jobs wait for the record, this or --keys is needed.
+        #[arg(long, conflicts_with = "key_file")]
+        all: bool,
+        /// Record the named keys although neither the query nor the record has any of them.
+        #[arg(long, requires = "key_file")]
+        anyway: bool,
     },
     /// Let rows that count as sent leave again, with the next file for which the query returns them.
     #[command(after_help = "Examples:\n  waybill row release acme 4711 4712 --reason 'the bank has returned them'\n  \
@@ -60,7 +85,7 @@ waybill row release --job payments-0612 --refused --reason 'the accounts are cor
         #[arg(required_unless_present = "job")]
         destination: Option<String>,
         #[command(flatten)]
-        decision: Decision,
+        decision: RowDecision,
         /// One key after another, each with one value for each of its columns.
         #[arg(allow_negative_numbers = true, required_unless_present_any = ["key_file", "job"])]
         key: Vec<String>,
@@ -70,12 +95,23 @@ waybill row release --job payments-0612 --refused --reason 'the accounts are cor
         /// Of the job's rows, release only those that the partner has refused.
         #[arg(long, requires = "job", conflicts_with_all = ["key", "key_file", "query"])]
         refused: bool,
+        /// Release all rows of a file that is refused in part, because the partner confirms that they have taken none.
+        #[arg(long, requires = "job", conflicts_with = "refused")]
+        anyway: bool,
     },
-    /// State that the record lacks no row that has left. Jobs wait for this after a restore, or when a key is new.
+    /// State that the record lacks no row that has left, or answer the question for which jobs wait.
+    ///
+    /// Jobs wait after a restore, and when the key, the receiver or the source has changed.
     #[command(after_help = "Example:\n  waybill row confirm acme --reason 'compared with the list from the partner'")]
     Confirm {
         /// The destination's name or id.
         destination: String,
+        /// The answer to the question. Yes always means that rows which have left still count as sent.
+        #[arg(long, value_parser = ["yes", "no"])]
+        answer: Option<String>,
+        /// Confirm although the record lacks the rows of a delivery that is known to have arrived.
+        #[arg(long)]
+        anyway: bool,
         /// How you know.
         #[arg(long, value_name = "WORDS", value_parser = words)]
         reason: String,
@@ -87,7 +123,7 @@ waybill row release --job payments-0612 --refused --reason 'the accounts are cor
 }
 
 #[derive(Debug, clap::Args)]
-pub(super) struct Decision {
+pub(super) struct RowDecision {
     /// The query's name. Not needed if only one has a key for its rows.
     #[arg(long, value_name = "NAME")]
     query: Option<String>,
@@ -111,21 +147,44 @@ impl RowCommand {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let why = |reason: Option<String>| Words(reason.unwrap_or_else(|| "a dry run".to_owned()));
         match self {
-            Self::Find { key, destination, query, tenant, by } => {
+            Self::Balance(command) => Box::pin(command.run(backend, output)).await,
+            Self::Owed(command) => Box::pin(command.run(backend, output)).await,
+            Self::Find { key: keys, key_file: Some(path), destination, query, tenant, by } => {
+                let request = LookUpRows {
+                    destination: destination.unwrap_or_default(),
+                    query,
+                    keys,
+                    key_file: Some(read_keys(&path)?),
+                };
+                let found = backend.ask(&tenant, by.name.is_some().then_some(&by), request).await?;
+                output
+                    .answer(&found, || table(LOOKED_UP_COLUMNS, found.rows.iter().map(looked_up_cells)).to_string())?;
+                Ok(Ended::Done)
+            }
+            Self::Find { key, key_file: None, destination, query, tenant, by } => {
                 let request = FindRow { key, destination, query, without_reasons: false };
                 let found = backend.ask(&tenant, by.name.is_some().then_some(&by), request).await?;
                 output.answer(&found, || found.about.rows.iter().map(history).collect::<Vec<_>>().join("\n\n"))?;
                 Ok(Ended::Done)
             }
-            Self::Skip { destination, decision, scope } => {
-                let Decision { query, key_file, reason, dry_run, tenant, by } = decision;
+            Self::Skip { destination, decision, scope, all, anyway } => {
+                let RowDecision { query, key_file, reason, dry_run, tenant, by } = decision;
                 let (key_file, scope) = (key_file.as_deref().map(read_keys).transpose()?, scope.into_iter().collect());
-                let request =
-                    SkipRows { destination, query, scope, key_file, key_digests: None, reason: why(reason), dry_run };
+                let request = SkipRows {
+                    destination,
+                    query,
+                    scope,
+                    key_file,
+                    key_digests: None,
+                    all,
+                    anyway,
+                    reason: why(reason),
+                    dry_run,
+                };
                 output.done(&backend.ask(&tenant, (!dry_run).then_some(&by), request).await?, "")
             }
-            Self::Release { destination, decision, key: keys, job, refused } => {
-                let Decision { query, key_file, reason, dry_run, tenant, by } = decision;
+            Self::Release { destination, decision, key: keys, job, refused, anyway } => {
+                let RowDecision { query, key_file, reason, dry_run, tenant, by } = decision;
                 let key_file = key_file.as_deref().map(read_keys).transpose()?;
                 let session = backend.open(ReleaseRows::ROUTE.login, &tenant, (!dry_run).then_some(&by)).await?;
                 let destination = match (destination, job.clone()) {
@@ -133,11 +192,12 @@ impl RowCommand {
                     (named, _) => named.unwrap_or_default(),
                 };
                 let reason = why(reason);
-                let request = ReleaseRows { destination, query, keys, key_file, job, refused, reason, dry_run };
+                let request = ReleaseRows { destination, query, keys, key_file, job, refused, anyway, reason, dry_run };
                 output.done(&session.call(request).await?, "")
             }
-            Self::Confirm { destination, reason, tenant, by } => {
-                let request = ConfirmRows { destination, reason: Words(reason) };
+            Self::Confirm { destination, answer, anyway, reason, tenant, by } => {
+                let answer = answer.map(|word| if word == "yes" { YesOrNo::Yes } else { YesOrNo::No });
+                let request = ConfirmRows { destination, answer, anyway, reason: Words(reason) };
                 output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
             }
         }

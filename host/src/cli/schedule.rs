@@ -53,7 +53,7 @@ pub(super) enum ScheduleCommand {
     )]
     SendPeriod {
         #[command(flatten)]
-        decision: Decision,
+        decision: PeriodDecision,
         /// Only the open period that starts at this time; by default all.
         #[arg(long, value_name = "TIME", value_parser = timestamp)]
         start: Option<Timestamp>,
@@ -68,7 +68,7 @@ pub(super) enum ScheduleCommand {
     )]
     SkipPeriod {
         #[command(flatten)]
-        decision: Decision,
+        decision: PeriodDecision,
         /// Only the open period that starts at this time; by default all.
         #[arg(long, value_name = "TIME", value_parser = timestamp)]
         start: Option<Timestamp>,
@@ -78,12 +78,12 @@ pub(super) enum ScheduleCommand {
         after_help = "Example:\n  waybill schedule approve-query acme daily --reason 'a column was misspelt' --as ada@example.com\n\n\
         Exit code 0: approved; 3: no such schedule; 4: no job waits for that, or the schedule was removed."
     )]
-    ApproveQuery(Decision),
+    ApproveQuery(PeriodDecision),
 }
 
 /// The schedule that a person decides about, and why.
 #[derive(Debug, clap::Args)]
-pub(super) struct Decision {
+pub(super) struct PeriodDecision {
     /// The destination's name or id.
     destination: String,
     /// The schedule's name.
@@ -109,15 +109,15 @@ impl ScheduleCommand {
                 let request = ResumeSchedule { destination, schedule, last, exactly, reason: Words(reason) };
                 output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
             }
-            Self::SendPeriod { decision: Decision { destination, schedule, reason, tenant, by }, start, key } => {
+            Self::SendPeriod { decision: PeriodDecision { destination, schedule, reason, tenant, by }, start, key } => {
                 let request = SendPeriod { destination, schedule, start, delivery_key: key, reason: Words(reason) };
                 output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
             }
-            Self::SkipPeriod { decision: Decision { destination, schedule, reason, tenant, by }, start } => {
+            Self::SkipPeriod { decision: PeriodDecision { destination, schedule, reason, tenant, by }, start } => {
                 let request = SkipPeriod { destination, schedule, start, reason: Words(reason) };
                 output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
             }
-            Self::ApproveQuery(Decision { destination, schedule, reason, tenant, by }) => {
+            Self::ApproveQuery(PeriodDecision { destination, schedule, reason, tenant, by }) => {
                 let request = ApproveQuery { destination, schedule, reason: Words(reason) };
                 output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
             }

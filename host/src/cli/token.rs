@@ -26,7 +26,7 @@ pub(super) enum TokenCommand {
         /// reader, creator, operator, replacer, reconciler, downloader, approver or admin. Repeat for several.
         #[arg(long, required = true, value_delimiter = ',', value_parser = word::<AccessRole>)]
         role: Vec<AccessRole>,
-        /// A tenant's name or id. Repeat for several. Not needed while there is only one.
+        /// A tenant's name or id. Repeat for several. The default is `WAYBILL_TENANT`, or the only one.
         #[arg(long)]
         tenant: Vec<String>,
         /// For all tenants, and for the installation itself.
@@ -60,7 +60,14 @@ pub(super) enum TokenCommand {
 impl TokenCommand {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         match self {
-            Self::Create { name, role, tenant, all_tenants, destination, expires_in, by } => {
+            Self::Create { name, role, mut tenant, all_tenants, destination, expires_in, by } => {
+                if tenant.is_empty() && !all_tenants {
+                    #[expect(
+                        clippy::disallowed_methods,
+                        reason = "for clap, the variable would conflict with --all-tenants"
+                    )]
+                    tenant.extend(std::env::var("WAYBILL_TENANT").ok().filter(|name| !name.is_empty()));
+                }
                 let expires_in_seconds = Some(u32::try_from(expires_in.as_secs())?.try_into()?);
                 let request = access::CreateToken {
                     name: Words(name),

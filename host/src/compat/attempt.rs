@@ -43,6 +43,7 @@ pub struct Work {
 
 pub async fn run(work: &Work, record: Arc<dyn Record>) -> Terminal {
     let Work { job, bundle, destination, means, stop } = work.clone();
+    let (bundle, destination) = (bundle.current(), Arc::new(destination.current()));
     waybill_attempt::run(&AttemptContext { job, bundle, destination, resources: means.into(), stop }, record).await
 }
 

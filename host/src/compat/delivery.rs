@@ -4,11 +4,13 @@
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
-pub use waybill_delivery::{RetrySettings as Bounds, policy_input};
+pub use waybill_delivery::RetrySettings as Bounds;
+use waybill_rules::policy::{DestinationRules, PolicyInput};
+use waybill_store::PolicyFacts;
 
 use super::attempt::Means;
 use super::broker::Receiver;
-use super::plugin::Registry;
+use super::plugin::{Registry, Served};
 use super::store::Pool;
 
 pub mod keeper {
@@ -46,7 +48,7 @@ impl Worker {
             keeper_pool: parts.keeper_pool,
             receiver: parts.receiver,
             poll: parts.poll,
-            registry: parts.registry,
+            registry: parts.registry.0,
             resources: parts.means.into(),
             uploads: waybill_uploads::Uploads::default(),
             lease: parts.lease,
@@ -60,4 +62,17 @@ impl Worker {
     pub async fn run(&self, shutdown: CancellationToken, grace: Duration) -> bool {
         self.0.run(shutdown, grace).await
     }
+}
+
+pub fn policy_input<'a>(
+    read: &'a PolicyFacts,
+    served: Option<&'a Served>,
+    unserved: &'a DestinationRules,
+) -> PolicyInput<'a> {
+    let mut facts =
+        waybill_delivery::policy_input(read, None, served.map_or(unserved, |served| &served.destination.rules));
+    if let Some((destination, served)) = facts.destination.as_mut().zip(served) {
+        (destination.served, destination.keys) = (true, served.bundle.manifest.names.key.as_ref());
+    }
+    facts
 }

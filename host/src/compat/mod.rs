@@ -1,6 +1,6 @@
 //! The internals that versions 0.1.0 and 0.2.0 exported, kept so that programs written against them still compile and work.
 //!
-//! This is the only place in the product that knows about that promise, and nothing else imports from it. Each file is one
+//! Nothing else in the product imports from here. Each file is one
 //! released module. It lists its items one by one, under their released names, so that nothing new is exported by accident.
 //!
 //! When the product renames an item, the file exports it under the old name. When the product changes a function's

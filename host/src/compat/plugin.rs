@@ -1,19 +1,28 @@
 //! What version 0.2.0 exported as `waybill::plugin`.
 
+mod bundle;
+mod destination;
+mod manifest;
+mod registry;
+
 use std::path::Path;
 
 pub use waybill_bundle::{
-    BundleError, BundleFault, BundleIdentity as Holder, DocumentError, Limits, Manifest, NamePatterns, Part,
+    BundleError, BundleFault, BundleIdentity as Holder, DocumentError, Limits, NamePatterns, Part,
     check_conflicts as beside, repinned, with_fix,
 };
 pub use waybill_plugin::{
-    Address, BuiltFile as Built, Bundle, BundleDigests as Contents, CallError, CallMeasurement as Measured,
-    Destination, FailureKind, LimitKind, Meter, OpenQuery, PluginError, PluginReport as Reported,
-    PluginRequest as Asked, PluginSettings, Plugins, RedactionSet as Handed, Registry, ReportedAcknowledgment, Scanner,
-    ServedDestination as Served,
+    BuiltFile as Built, BundleDigests as Contents, CallError, CallMeasurement as Measured, FailureKind, LimitKind,
+    Meter, OpenQuery, PluginError, PluginReport as Reported, PluginRequest as Asked, PluginSettings,
+    RedactionSet as Handed, ReportedAcknowledgment, Scanner,
 };
 use waybill_plugin::{ExaminedBundle, InterfaceVersion};
 use waybill_rules::job::facts::Sha256;
+
+pub use self::bundle::{Address, Bundle};
+pub use self::destination::Destination;
+pub use self::manifest::Manifest;
+pub use self::registry::{Plugins, Registry, Served};
 
 /// The released shape of [`InterfaceVersion`]. A later version counts as 0.3.0, to which it only adds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -76,9 +85,15 @@ fn released(examined: ExaminedBundle) -> Examined {
         let version = version.map(|version| match version {
             InterfaceVersion::V0_1_0 => ContractVersion::V0_1_0,
             InterfaceVersion::V0_2_0 => ContractVersion::V0_2_0,
-            InterfaceVersion::V0_3_0 | InterfaceVersion::V0_4_0 => ContractVersion::V0_3_0,
+            InterfaceVersion::V0_3_0 | InterfaceVersion::V0_4_0 | InterfaceVersion::V0_5_0 => ContractVersion::V0_3_0,
         });
         ExaminedComponent { world, file, bytes, sha256, version, imports }
     });
-    Examined { bundle, manifest, components: components.collect(), destinations, problems }
+    Examined {
+        bundle,
+        manifest: manifest.map(Manifest::of),
+        components: components.collect(),
+        destinations: destinations.into_iter().map(Destination::of).collect(),
+        problems,
+    }
 }

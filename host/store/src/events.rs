@@ -179,6 +179,8 @@ pub struct Subscription {
     pub name: String,
     pub types: Vec<String>,
     pub tenant: Option<Uuid>,
+    /// Those of a channel of mail.
+    pub recipients: Vec<String>,
 }
 
 impl Subscription {
@@ -209,7 +211,10 @@ pub async fn subscribe(pool: &Pool, subscriptions: &[Subscription]) -> Result<()
         INSERT INTO webhooks (name, types, tenant_id, kind)
         SELECT name, types, tenant, kind FROM jsonb_to_recordset($1) AS given (name text, types text[], tenant uuid, kind text)
         ORDER BY name
-        ON CONFLICT (name) DO UPDATE SET types = excluded.types, tenant_id = excluded.tenant_id, kind = excluded.kind",
+        ON CONFLICT (name) DO UPDATE SET types = excluded.types, tenant_id = excluded.tenant_id, kind = excluded.kind,
+             refused_recipients = (
+                 SELECT coalesce(jsonb_object_agg(key, value), '{}') FROM jsonb_each(webhooks.refused_recipients)
+                 WHERE $1 @> jsonb_build_array(jsonb_build_object('name', webhooks.name, 'recipients', ARRAY[key])))",
         serde_json::json!(subscriptions)
     );
     run!(pool, "subscribe_webhook", query.execute).map(drop)

@@ -1,7 +1,8 @@
 //! The size of the last delivery, and exports that were kept from leaving.
 
+use sqlx::types::Json;
 use uuid::Uuid;
-use waybill_rules::export_size::{Size, SmallExport};
+use waybill_rules::export_size::{MemberSizes, Size, SmallExport};
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -24,6 +25,36 @@ pub async fn last_delivered(pool: &Pool, destination: Uuid) -> Result<Option<Siz
     Ok(row.map(|row| Size { rows: row.row_count.map(i64::unsigned_abs), bytes: row.bytes.unsigned_abs() }))
 }
 
+/// The sizes of the members in this job's previous build, and in the destination's last delivery.
+pub async fn of_members(pool: &Pool, job: Uuid, destination: Uuid) -> Result<[MemberSizes; 2], StoreError> {
+    let query = sqlx::query!(
+        r#"-- store::member_sizes
+           SELECT (SELECT sizes FROM member_sizes WHERE job_id = $1) AS "own: Json<MemberSizes>", (
+               SELECT coalesce((SELECT sizes FROM member_sizes WHERE job_id IN (recent.id, recent.replaces_job_id) ORDER BY job_id <> recent.id LIMIT 1),
+                               -- Release 0.3.0 recorded only the files.
+                               (SELECT jsonb_object_agg(member, row_count)
+                                FROM (SELECT kept.member, sum(kept.row_count) AS row_count FROM jobs_of_set(coalesce(recent.replaces_job_id, recent.id))
+                                      JOIN kept_files AS kept ON kept.job_id = (job).id
+                                      WHERE kept.member IS NOT NULL AND kept.row_count IS NOT NULL GROUP BY kept.member) AS sent))
+               FROM (SELECT * FROM export_jobs WHERE destination_id = $2 AND status = 'Completed' AND expected_file_bytes IS NOT NULL
+                       AND member_of IS NULL AND resends IS NULL
+                     ORDER BY created_at DESC LIMIT 100) AS recent
+               ORDER BY delivery_authorized_at DESC LIMIT 1) AS "last: Json<MemberSizes>""#,
+        job,
+        destination
+    );
+    let row = run!(pool, "member_sizes", query.fetch_one)?;
+    Ok([row.own, row.last].map(|sizes| sizes.unwrap_or_default().0))
+}
+
+pub async fn note_members(pool: &Pool, job: Uuid, attempt: Uuid, sizes: &MemberSizes) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::note_member_sizes
+         INSERT INTO member_sizes (job_id, sizes) SELECT id, $3 FROM export_jobs WHERE id = $1 AND attempt_id = $2 AND status = 'Running'
+         ON CONFLICT (job_id) DO UPDATE SET sizes = $3", job, attempt, Json(sizes) as _);
+    run!(pool, "note_member_sizes", query.execute).map(drop)
+}
+
 /// Written only while the attempt owns the job. It voids an approval.
 pub async fn hold(pool: &Pool, job: Uuid, attempt: Uuid, small: &SmallExport) -> Result<(), StoreError> {
     let query = sqlx::query!(
@@ -42,11 +73,7 @@ pub async fn approve(pool: &Pool, job: Uuid, by: &str) -> Result<Option<String>,
          WITH approved AS (
              UPDATE small_exports AS small SET approved_by = $2 FROM export_jobs AS job
              WHERE job_id = $1 AND job.id = $1 AND job.version = small.version AND status = 'Queued' AND NOT skip AND approved_by IS NULL
-             RETURNING gen_random_uuid() AS message_id, priority, why),
-         wake AS (
-             INSERT INTO outbox (message_id, kind, job_id, created_at) SELECT message_id, 'ExportReady', $1, clock_timestamp() FROM approved),
-         ready AS (
-             INSERT INTO outbox_claims (message_id, priority, ready_at) SELECT message_id, priority, clock_timestamp() FROM approved)
-         SELECT why FROM approved", job, by);
+             RETURNING priority, why)
+         SELECT why FROM approved, add_wakeup($1, priority, clock_timestamp())", job, by);
     run!(pool, "approve_small_export", query.fetch_optional)
 }

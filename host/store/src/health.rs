@@ -14,7 +14,11 @@ pub struct Health {
     pub held: bool,
     /// Settings of the server that should be on, and are off.
     pub unsafe_settings: Vec<String>,
-    /// Tokens in use that end within 14 days.
+    /// The whole database takes no writes.
+    pub is_read_only: bool,
+    /// For whom a mail server refused the latest message, in words.
+    pub refused_recipients: Vec<String>,
+    /// In words, the used tokens that have ended or end within 14 days, and have no successor.
     pub expiring_tokens: Vec<String>,
     pub destinations: Vec<DestinationHealth>,
     pub channels: Vec<ChannelHealth>,
@@ -39,6 +43,7 @@ pub struct DestinationHealth {
     pub swept_often: u32,
     /// Counted from a job's start time, if it has one.
     pub oldest_queued_seconds: u32,
+    pub oldest_queued_job: Option<Uuid>,
 }
 
 /// The entries of one channel of the outbox.
@@ -65,6 +70,15 @@ pub async fn read(pool: &Pool) -> Result<Health, StoreError> {
     Ok(run!(pool, "health", query.fetch_one)?.0)
 }
 
+/// True if the sessions of this pool cannot write.
+pub async fn is_read_only(pool: &Pool) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::is_read_only
+           SELECT current_setting('transaction_read_only')::boolean AS "is_read_only!""#
+    );
+    run!(pool, "is_read_only", query.fetch_one)
+}
+
 /// Something that does not go on, or is overdue, until a person acts.
 #[derive(Debug, Clone, serde::Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Concern {
@@ -82,92 +96,27 @@ pub struct Concern {
     pub answer: Option<Uuid>,
 }
 
-/// At most 50 of each kind, of some tenants and destinations or of all.
+/// The concerns of some tenants and destinations or of all, the newest first.
 pub async fn concerns(
     pool: &Pool,
     tenants: Option<&[Uuid]>,
     destinations: Option<&[Uuid]>,
+    most_of_a_kind: Option<u16>,
 ) -> Result<Vec<Concern>, StoreError> {
     let query = sqlx::query_as!(
         Concern,
         r#"-- store::concerns
-           SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!",
-                  CASE WHEN kind = 'needs_attention' THEN attention_why END AS why, NULL::uuid AS answer
-           FROM (SELECT *, row_number() OVER (PARTITION BY kind ORDER BY job_id DESC) AS place
-                 FROM (TABLE concerns UNION ALL TABLE awaited_statements) AS concern JOIN destinations ON id = destination_id
-                 WHERE coalesce(tenant_id = ANY ($1), true) AND coalesce(id = ANY ($2), true)
-                   -- What a standing order is about to replace needs no person.
-                   AND (kind <> 'order_blocked'
-                        OR NOT EXISTS (SELECT FROM export_jobs AS job, standing_order_outlook(job) AS outlook
-                                       WHERE job.id = job_id AND outlook.verdict = 'due'))) AS ranked
-           WHERE place <= 50"#,
-        tenants,
-        destinations
-    );
-    let mut concerns = run!(pool, "concerns", query.fetch_all)?;
-    concerns.extend(unclear_answers(pool, tenants, destinations).await?);
-    concerns.extend(long_name_waits(pool, tenants, destinations).await?);
-    concerns.extend(answer_troubles(pool, tenants, destinations).await?);
-    Ok(concerns)
-}
-
-/// Answers that cannot be fetched, read or tied, and those that are overdue.
-async fn answer_troubles(
-    pool: &Pool,
-    tenants: Option<&[Uuid]>,
-    destinations: Option<&[Uuid]>,
-) -> Result<Vec<Concern>, StoreError> {
-    let query = sqlx::query_as!(
-        Concern,
-        r#"-- store::answer_troubles
-           SELECT kind AS "kind!", tenant_id AS "tenant!", id AS "destination!", name AS "destination_name!", job_id AS job,
-                  subject AS "subject!", (SELECT problem FROM answers WHERE answers.id = answer_id) AS why, answer_id AS answer
-           FROM (SELECT *, row_number() OVER (PARTITION BY kind ORDER BY job_id DESC, answer_id DESC) AS place
-                 FROM answer_troubles JOIN destinations ON id = destination_id
+           SELECT kind AS "kind!", tenant_id AS "tenant!", id AS "destination!", name AS "destination_name!", job_id AS job, subject AS "subject!",
+                  why, answer_id AS answer
+           FROM (SELECT *, row_number() OVER (PARTITION BY kind ORDER BY
+                            (SELECT created_at FROM export_jobs WHERE export_jobs.id = job_id) DESC,
+                            (SELECT fetched_at FROM answers WHERE answers.id = answer_id) DESC, name, subject) AS place
+                 FROM open_concerns JOIN destinations ON id = destination_id
                  WHERE coalesce(tenant_id = ANY ($1), true) AND coalesce(id = ANY ($2), true)) AS ranked
-           WHERE place <= 50"#,
+           WHERE coalesce(place <= $3, true) ORDER BY place"#,
         tenants,
-        destinations
+        destinations,
+        most_of_a_kind.map(i64::from)
     );
-    run!(pool, "answer_troubles", query.fetch_all)
-}
-
-/// Jobs that have waited long for the partner to take our previous file.
-async fn long_name_waits(
-    pool: &Pool,
-    tenants: Option<&[Uuid]>,
-    destinations: Option<&[Uuid]>,
-) -> Result<Vec<Concern>, StoreError> {
-    let query = sqlx::query_as!(
-        Concern,
-        r#"-- store::long_name_waits
-           SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!", why,
-                  NULL::uuid AS answer
-           FROM long_name_waits JOIN destinations ON id = destination_id
-           WHERE coalesce(tenant_id = ANY ($1), true) AND coalesce(id = ANY ($2), true)
-           ORDER BY job_id DESC LIMIT 50"#,
-        tenants,
-        destinations
-    );
-    run!(pool, "long_name_waits", query.fetch_all)
-}
-
-/// Files of partners that count for no delivery. The subject of each is a sentence about the file.
-async fn unclear_answers(
-    pool: &Pool,
-    tenants: Option<&[Uuid]>,
-    destinations: Option<&[Uuid]>,
-) -> Result<Vec<Concern>, StoreError> {
-    let query = sqlx::query_as!(
-        Concern,
-        r#"-- store::unclear_answers
-           SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!",
-                  NULL::text AS why, NULL::uuid AS answer
-           FROM unclear_answers JOIN destinations ON id = destination_id
-           WHERE coalesce(tenant_id = ANY ($1), true) AND coalesce(id = ANY ($2), true)
-           ORDER BY job_id DESC LIMIT 50"#,
-        tenants,
-        destinations
-    );
-    run!(pool, "unclear_answers", query.fetch_all)
+    run!(pool, "concerns", query.fetch_all)
 }

@@ -77,3 +77,13 @@ pub async fn approve_queries(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Uuid>, St
     );
     run!(pool, "approve_queries", query.fetch_all)
 }
+
+/// True if the job exports a period of a schedule.
+pub async fn is_scheduled(pool: &Pool, job: Uuid) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::is_scheduled
+           SELECT EXISTS (SELECT FROM scheduled_jobs WHERE job_id = $1) AS "is!""#,
+        job
+    );
+    run!(pool, "is_scheduled", query.fetch_one)
+}

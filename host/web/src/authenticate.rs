@@ -38,6 +38,7 @@ pub(crate) async fn caller(
             return Ok(Caller {
                 name,
                 is_identified: proves_name,
+                token: Some(id),
                 grants: grants.0,
                 origin: format!("{}, token {id}", visit.address),
                 request_id: visit.request_id.clone(),

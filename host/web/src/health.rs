@@ -23,9 +23,14 @@ use crate::site::{Site, Visit};
 /// A host stays ready while its broker is unreachable, because jobs can still be created.
 pub(crate) async fn ready(State(site): State<Arc<Site>>) -> Result<&'static str, Problem> {
     let lookups = site.token_lookups.load(Ordering::Relaxed);
-    match tokio::time::timeout(Duration::from_secs(2), waybill_store::installation(&site.gateway.pool)).await {
-        Ok(Ok(_)) => Ok("ok\n"),
-        Ok(Err(error)) => Err(Problem::new(503, "Unavailable", error.to_string())),
+    let is_read_only = async {
+        waybill_store::installation(&site.gateway.pool).await.map_err(|error| error.to_string())?;
+        waybill_store::health::is_read_only(&site.gateway.pool).await.map_err(|error| error.to_string())
+    };
+    match tokio::time::timeout(Duration::from_secs(2), is_read_only).await {
+        Ok(Ok(false)) => Ok("ok\n"),
+        Ok(Ok(true)) => Err(Problem::new(503, "Unavailable", "the database is read-only")),
+        Ok(Err(why)) => Err(Problem::new(503, "Unavailable", why)),
         // The check has waited behind other requests, which the database does answer.
         Err(_) if site.token_lookups.load(Ordering::Relaxed) != lookups => Ok("ok\n"),
         Err(_) => Err(Problem::new(503, "Unavailable", "the database does not answer")),

@@ -48,7 +48,7 @@ impl Fields {
         let mut file = None;
         if self.route.takes_file {
             file = Some(content(&parts.headers, body)?);
-        } else if self.route.writes() {
+        } else if self.route.has_json_body() {
             for (name, value) in read_body(&parts.headers, body, self.route.most_body_bytes).await? {
                 if call.input.contains_key(&name) {
                     return Err(invalid(format!("{name} is given twice")));

@@ -12,7 +12,11 @@ use waybill_api::{ENDPOINTS, Endpoint, Limiting, Operation, Route, Scope};
 use crate::input::IF_MATCH;
 use crate::problem::{ProblemDocument, advice};
 
-pub(crate) static DOCUMENT: LazyLock<Value> = LazyLock::new(document);
+pub(crate) static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
+    let mut document = document();
+    flatten_enumerations(&mut document);
+    document
+});
 
 const ABOUT: &str = "Create and follow deliveries. Send a token as `Authorization: Bearer TOKEN`, and with every change an \
     `Idempotency-Key`. Times are RFC 3339. Errors are `application/problem+json`.";
@@ -51,6 +55,40 @@ fn document() -> Value {
             "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },
         },
     })
+}
+
+/// Rewrites each choice among words as one `enum`, because some generators accept only the first member of such a `oneOf`.
+fn flatten_enumerations(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(flatten_enumerations),
+        Value::Object(schema) => {
+            if let Some((words, description)) = enumeration(schema) {
+                schema.remove("oneOf");
+                schema.insert("type".to_owned(), "string".into());
+                schema.insert("enum".to_owned(), words.into());
+                schema.insert("description".to_owned(), description.trim().into());
+            }
+            schema.values_mut().for_each(flatten_enumerations);
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+/// The words of a `oneOf` that has nothing else, and a description that keeps the meaning of each.
+fn enumeration(schema: &Map<String, Value>) -> Option<(Vec<Value>, String)> {
+    let about = schema.get("description").and_then(Value::as_str).unwrap_or_default();
+    let (mut words, mut lines) = (Vec::new(), vec![format!("{about}\n")]);
+    for choice in schema.get("oneOf")?.as_array()? {
+        if let Some(word) = choice.get("const").and_then(Value::as_str) {
+            words.push(word.into());
+            lines.extend(
+                choice.get("description").and_then(Value::as_str).map(|meaning| format!("- `{word}`: {meaning}")),
+            );
+        } else {
+            words.extend(choice.get("enum")?.as_array()?.iter().cloned());
+        }
+    }
+    Some((words, lines.join("\n")))
 }
 
 fn operation(endpoint: &Endpoint, schemas: &mut SchemaGenerator) -> Value {

@@ -31,7 +31,7 @@ const FOREIGN_FORM: &str = "This form came from another site. Behind a proxy, se
 
 /// A link that signs in as an admin, once and within an hour.
 pub async fn sign_in_link(pool: &Pool, url: &str) -> Result<String, StoreError> {
-    let (path, _) = secret::issue_link(pool, "admin", false, &Grants::everything(), "serve --embedded").await?;
+    let (path, _) = secret::issue_link(pool, "admin", false, &Grants::everything(), "serve --embedded", None).await?;
     Ok(format!("{url}{path}"))
 }
 
@@ -93,7 +93,7 @@ pub(crate) async fn by_link(
 ) -> Result<Response, ErrorPage> {
     limit_stranger(&site, &visit)?;
     match tokens::redeem_link(&site.gateway.pool, &secret::digest(&parameter(&uri, "token"))).await? {
-        Some(link) => admit(&site, &visit, &link.name, link.proves_name, &link.grants, false).await,
+        Some(link) => admit(&site, &visit, &link.name, Some(&link), &link.grants, false).await,
         None => {
             refuse(
                 &site,
@@ -157,7 +157,7 @@ pub(crate) async fn callback(
         let why = format!("No rule gives {name} a role here. Ask an admin. {came}{}", provider.tested_values(&claims));
         return refuse(&site, &visit, name, &why).await;
     }
-    admit(&site, &visit, name, true, &grants, verifier.ends_with(FOR_TERMINAL)).await
+    admit(&site, &visit, name, None, &grants, verifier.ends_with(FOR_TERMINAL)).await
 }
 
 pub(crate) async fn end(
@@ -183,14 +183,22 @@ async fn admit(
     site: &Site,
     visit: &Visit,
     name: &str,
-    proves_name: bool,
+    link: Option<&tokens::Bearer>,
     grants: &Grants,
     for_terminal: bool,
 ) -> Result<Response, ErrorPage> {
     authenticate::record(site, visit, name, ACTION, "Done").await?;
     let session = secret::issue(
         &site.gateway.pool,
-        &NewToken { name, kind: TokenKind::Session, grants, by: name, lasts: SESSION, proves_name },
+        &NewToken {
+            name,
+            kind: TokenKind::Session,
+            grants,
+            by: name,
+            lasts: SESSION,
+            proves_name: link.is_none_or(|link| link.proves_name),
+            obtained_with: link.map(|link| link.id),
+        },
     )
     .await?;
     if for_terminal {

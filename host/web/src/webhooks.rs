@@ -163,7 +163,25 @@ pub(crate) async fn post(request: reqwest::RequestBuilder) -> Emission {
         }
         (status, _) => Emission::Failed {
             code: if status.is_server_error() { "receiver_failed" } else { "receiver_refused" },
-            why: format!("it answered {status}"),
+            why: format!("it answered {status}{}", short_reason(response).await.unwrap_or_default()),
         },
+    }
+}
+
+/// The body of a refusal, if it is only a code such as Slack's `channel_is_archived`. A longer one may quote the secret address.
+async fn short_reason(mut response: reqwest::Response) -> Option<String> {
+    let body = response.chunk().await.ok()??;
+    let code = std::str::from_utf8(&body).ok()?.trim();
+    let is_code =
+        (1..=60).contains(&code.len()) && code.chars().all(|one| one.is_ascii_alphabetic() || "_ .".contains(one));
+    is_code.then(|| format!(" ({code})"))
+}
+
+/// For a request that is not repeated. The error says why it was not accepted.
+pub(crate) fn accepted(emission: Emission) -> Result<(), String> {
+    match emission {
+        Emission::Published(_) => Ok(()),
+        Emission::Deferred { after, .. } => Err(format!("its server asks to wait for {} s", after.as_secs())),
+        Emission::Failed { why, .. } => Err(why),
     }
 }

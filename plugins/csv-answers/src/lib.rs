@@ -3,6 +3,8 @@
 //! `options.rs` has the settings, `records` cuts the file into fields that know their place, and `table` makes a finding
 //! of each line.
 
+#[cfg(test)]
+mod fuzz;
 mod options;
 mod records;
 mod table;

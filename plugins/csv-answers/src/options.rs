@@ -8,6 +8,7 @@
 //! | `delivery_column` | the column that names our file | the answer's name or the row's key does that |
 //! | `header` | `yes` or `no`: the first line has the headers | `yes` |
 //! | `delimiter` | one ASCII character, or `tab` | the most frequent of comma, semicolon, tab and vertical bar in the first line |
+//! | `quotes` | `yes` or `no`: a quotation mark at the start of a field begins a quoted field | it does, unless the field would then have whole lines of the table in it |
 //! | `skip_lines` | the number of lines before the table, without blank ones | `0` |
 //! | `ends_with_line_break` | `yes` or `no`: a file whose last line has no line break is cut off | `yes` for a list of refused rows, otherwise `no` |
 
@@ -21,6 +22,7 @@ pub struct Options {
     pub delivery_column: Option<String>,
     pub header: bool,
     pub delimiter: Option<u8>,
+    pub quotes: Option<bool>,
     pub skip_lines: u32,
     pub ends_with_line_break: bool,
 }
@@ -29,7 +31,7 @@ impl Options {
     pub fn declared() -> Vec<Declaration> {
         let texts = ["row_columns", "result_column", "reason_columns", "delivery_column", "delimiter"];
         let mut all = Vec::from(texts.map(Declaration::text));
-        all.extend(["header", "ends_with_line_break"].map(Declaration::flag));
+        all.extend(["header", "quotes", "ends_with_line_break"].map(Declaration::flag));
         all.push(Declaration::number("skip_lines"));
         all
     }
@@ -57,6 +59,7 @@ impl Options {
             delivery_column: columns("delivery_column", &[])?.pop(),
             header,
             delimiter: settings.setting("delimiter").map(delimiter).transpose()?,
+            quotes: settings.setting("quotes").map(|_| settings.yes_or_no("quotes", true)).transpose()?,
             skip_lines: settings.parsed("skip_lines")?.unwrap_or(0),
             ends_with_line_break,
         };

@@ -27,6 +27,10 @@ pub struct Record {
 pub struct Records<'a> {
     answer: &'a mut Answer,
     parser: Reader,
+    delimiter: u8,
+    /// The number of fields in the first record.
+    width: Option<usize>,
+    quotes: Option<bool>,
     /// Where the parser puts its own copy of a field, which nothing reads.
     unused: Vec<u8>,
 }
@@ -41,9 +45,9 @@ impl<'a> Records<'a> {
             Some(delimiter) => delimiter,
             None => guess_delimiter(answer.fill_buf()?),
         };
-        let mut parser = ReaderBuilder::new().delimiter(delimiter).build();
+        let mut parser = ReaderBuilder::new().delimiter(delimiter).quoting(options.quotes != Some(false)).build();
         parser.set_line(answer.line_number() + 1);
-        Ok(Self { answer, parser, unused: vec![0; 4096] })
+        Ok(Self { answer, parser, delimiter, quotes: options.quotes, width: None, unused: vec![0; 4096] })
     }
 
     /// The next record that has more than blanks and separators.
@@ -60,6 +64,7 @@ impl<'a> Records<'a> {
         let start = self.answer.position();
         let mut record =
             Record { line: self.parser.line(), fields: Vec::new(), has_doubled_quotes: false, has_line_break: false };
+        let mut shape = Shape::default();
         let (mut at, mut written) = (start, Vec::<u8>::new());
         loop {
             let chunk = self.answer.fill_buf()?;
@@ -86,13 +91,51 @@ impl<'a> Records<'a> {
                 let breaks = written.iter().take_while(|byte| b"\r\n".contains(byte));
                 record.line += breaks.map(|byte| u64::from(*byte == b'\n')).sum::<u64>();
             }
-            record.push(&Word::new(at, std::mem::take(&mut written)))?;
+            let field = Word::new(at, std::mem::take(&mut written));
+            if self.quotes == Some(false) {
+                record.fields.push(field.trim());
+            } else {
+                shape.add_field(
+                    if record.fields.is_empty() { field.bytes().trim_ascii_start() } else { field.bytes() },
+                    self.delimiter,
+                );
+                record.push(&field)?;
+            }
             at = self.answer.position();
             if record_end {
+                if self.quotes.is_none() && shape.is_several_records(*self.width.get_or_insert(record.fields.len())) {
+                    return Err(format!("a quote in line {} joins lines that each look like a line of the table: set quotes = \"no\" under [answers.options] if the partner quotes nothing, and otherwise \"yes\"", record.line).into());
+                }
                 record.has_line_break = !is_at_end;
                 return Ok(Some(record));
             }
         }
+    }
+}
+
+/// How many fields each line of a record would have if its quotes meant nothing.
+#[derive(Default)]
+struct Shape {
+    earlier_lines: Vec<usize>,
+    last_line: usize,
+}
+
+impl Shape {
+    fn add_field(&mut self, written: &[u8], delimiter: u8) {
+        for (index, line) in written.split(|byte| b"\r\n".contains(byte)).enumerate() {
+            if index > 0 && line.is_empty() {
+                continue;
+            }
+            if index > 0 {
+                self.earlier_lines.push(std::mem::take(&mut self.last_line));
+            }
+            self.last_line += line.split(|byte| *byte == delimiter).count();
+        }
+    }
+
+    fn is_several_records(&self, width: usize) -> bool {
+        !self.earlier_lines.is_empty()
+            && self.earlier_lines.iter().chain([&self.last_line]).all(|fields| *fields >= width)
     }
 }
 

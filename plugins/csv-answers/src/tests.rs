@@ -80,3 +80,12 @@ fn what_could_give_a_wrong_finding_fails_with_its_line() {
         assert!(found.starts_with("fails") && found.contains(expected), "{file:?}: {found}");
     }
 }
+
+#[test]
+fn a_stray_quote_hides_no_lines() {
+    let file = "id\tstatus\twhy\r\n1\terror\t\"Big screen\r\n2\terror\tCable\r\n3\terror\tMonitor 24\"\r\n";
+    assert!(read(file, RESULTS).starts_with("fails: a quote in line 2 joins lines"));
+    let with = |quotes| read(file, &[RESULTS, &[("quotes", quotes)]].concat());
+    assert_eq!(with("no"), "row 1: error refused | row 2: error refused | row 3: error refused");
+    assert_eq!(with("yes"), "row 1: error refused");
+}

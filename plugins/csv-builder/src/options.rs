@@ -9,6 +9,7 @@
 //! | `delimiter` | one ASCII character, or `tab` | `,` |
 //! | `quote` | `necessary`; `always`, which leaves missing values bare; `all`, which quotes those too; or `never`, where a value with the delimiter or a line break fails the build | `necessary` |
 //! | `line_breaks` | inside values: `keep`, `space` (each becomes a blank) or `refuse` | `keep` |
+//! | `formulas` | values that a spreadsheet would run, because they begin with `=`, `+`, `-` or `@` and are no number: `keep`, or `escape`, which puts an apostrophe before them | `keep` |
 //! | `decimal_comma` | the columns whose numbers get a comma for their point, separated by commas | none |
 //! | `line_ending` | `crlf` or `lf` | `crlf` |
 //! | `encoding` | `utf-8`, `utf-16le`, `utf-16be`, `us-ascii`, `iso-8859-1`, `windows-1252`, or another (see Encodings in the guide to settings) | `utf-8` |
@@ -30,6 +31,7 @@ pub struct Options {
     pub delimiter: u8,
     pub quote: Quote,
     pub line_breaks: LineBreaks,
+    pub escapes_formulas: bool,
     pub decimal_comma: Vec<String>,
     pub spelling: Spelling,
     pub line_ending: &'static str,
@@ -73,6 +75,7 @@ impl Options {
         all.extend([
             Declaration::flag("header"),
             Declaration::flag("bom"),
+            Declaration::choice("formulas", &["keep", "escape"]),
             Declaration::choice("quote", &["necessary", "always", "all", "never"]),
             Declaration::choice("line_breaks", &["keep", "space", "refuse"]),
             Declaration::choice("line_ending", &["crlf", "lf"]),
@@ -108,6 +111,7 @@ impl Options {
                 "line_breaks",
                 &[("keep", LineBreaks::Keep), ("space", LineBreaks::Space), ("refuse", LineBreaks::Refuse)],
             )?,
+            escapes_formulas: job.one_of("formulas", &[("keep", false), ("escape", true)])?,
             decimal_comma: columns("decimal_comma", job.setting_or("decimal_comma", ""), "a column's name")?
                 .into_iter()
                 .map(|wanted| wanted.column)

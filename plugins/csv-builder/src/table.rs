@@ -27,6 +27,7 @@ impl<'a> Csv<'a> {
     pub fn new(options: &'a Options, columns: Vec<Picked>) -> Self {
         let verbatim = options.spelling.is_verbatim()
             && options.decimal_comma.is_empty()
+            && !options.escapes_formulas
             && options.line_breaks == LineBreaks::Keep
             && matches!(options.quote, Quote::Necessary | Quote::Always)
             && options.words.null.is_empty()
@@ -147,6 +148,7 @@ fn shown<'a>(value: &'a Value, picked: &Picked, options: &'a Options) -> Result<
         return Ok(Some(text.replace('.', ",").into()));
     }
     let text = options.spelling.apply(text);
+    let text = if options.escapes_formulas && is_formula(&text) { format!("'{text}").into() } else { text };
     match options.line_breaks {
         LineBreaks::Space if text.contains(['\r', '\n']) => {
             Ok(Some(text.replace("\r\n", " ").replace(['\r', '\n'], " ").into()))
@@ -156,6 +158,11 @@ fn shown<'a>(value: &'a Value, picked: &Picked, options: &'a Options) -> Result<
         }
         LineBreaks::Keep | LineBreaks::Space | LineBreaks::Refuse => Ok(Some(text)),
     }
+}
+
+fn is_formula(text: &str) -> bool {
+    text.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
+        && !text.parse().is_ok_and(f64::is_finite)
 }
 
 /// Appends one of a line's fields, and the delimiter or the line ending after it.
@@ -287,5 +294,12 @@ mod tests {
     fn a_header_that_cannot_be_encoded_is_the_settings_fault() {
         let failure = file(&[("encoding", "us-ascii"), ("columns", "name=Prénom")], vec![]).unwrap_err();
         assert!(matches!(failure, Failure::Invalid(text) if text.contains("headers") && text.contains('é')));
+    }
+
+    #[test]
+    fn formulas_are_escaped_only_on_request_and_numbers_never() {
+        let rows = || vec![vec![text("-1.50"), text("=1+1")], vec![text("-2+3"), text("@SUM(A1)")]];
+        assert_eq!(utf8(&[("formulas", "escape")], rows()), "id,name\r\n-1.50,'=1+1\r\n'-2+3,'@SUM(A1)\r\n");
+        assert!(!utf8(&[], rows()).contains('\''));
     }
 }

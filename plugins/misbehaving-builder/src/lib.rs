@@ -17,6 +17,7 @@
 //! | `log-flood` | reads the rows, then logs without an end, or as many messages as the setting `messages` says |
 //! | `leak-handles` | opens the query without an end, and never lets go |
 //! | `big-list` | writes as many bytes in one call as the setting `bytes` says (64 MiB) |
+//! | `write-once` | writes `bytes` bytes for each row of the query `query` in one call, and reports `miscount` rows too many |
 //! | `big-batch` | asks for 1001 rows at a time, and writes how many each batch had |
 //! | `big-failure` | fails with a text of 8 MiB |
 //! | `slow` | opens and reads the query over and over |
@@ -38,6 +39,7 @@ impl Builder for Misbehaving {
     fn build(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
         match job.setting_or("behaviour", "well") {
             "well" => well(job, output, u64::MAX),
+            "count-one-fewer" => well(job, output, u64::MAX).map(|built| Built { rows: built.rows.saturating_sub(1) }),
             "loop" => compute(),
             "allocate" => allocate(),
             "output" => loop {
@@ -61,6 +63,11 @@ impl Builder for Misbehaving {
             "big-list" => {
                 output.append_at_once(&vec![b'x'; job.parsed("bytes")?.unwrap_or(64 << 20)])?;
                 Ok(Built { rows: 0 })
+            }
+            "write-once" => {
+                let count = waybill_guest::rows(job.required("query")?, &[])?.count();
+                output.append_at_once(&vec![b'x'; count * job.parsed("bytes")?.unwrap_or(1)])?;
+                Ok(Built { rows: (count as u64).saturating_add_signed(job.parsed("miscount")?.unwrap_or(0)) })
             }
             "big-batch" => big_batch(job, output),
             "big-failure" => Err(Failure::Other("x".repeat(8 << 20))),

@@ -17,6 +17,7 @@ enum Element {
     Envelope,
     Report,
     Level(Level),
+    StatusCount(Level),
     ReasonInformation(Level),
     Reason(Level),
     Field(Level, Field),
@@ -38,6 +39,9 @@ impl Element {
             }
             (Self::Level(level), b"GrpSts" | b"PmtInfSts" | b"TxSts") => Self::Field(level, Field::Status),
             (Self::Level(level), b"OrgnlNbOfTxs") => Self::Field(level, Field::Count),
+            (Self::Level(level), b"NbOfTxsPerSts") => Self::StatusCount(level),
+            (Self::StatusCount(level), b"DtldNbOfTxs") => Self::Field(level, Field::CountedPayments),
+            (Self::StatusCount(level), b"DtldSts") => Self::Field(level, Field::CountedStatus),
             (Self::Level(level), b"StsRsnInf") => Self::ReasonInformation(level),
             (Self::ReasonInformation(level), b"Rsn") => Self::Reason(level),
             (Self::ReasonInformation(level), b"AddtlInf") | (Self::Reason(level), b"Cd" | b"Prtry") => {
@@ -98,6 +102,9 @@ impl Walk {
                 let element = parent.unwrap_or(Element::Envelope).child(tag.local_name().as_ref(), self.options);
                 if matches!(element, Element::Envelope) {
                     self.note_namespaces(tag);
+                    if matches!(tag.local_name().as_ref(), b"RtrInf" | b"RtrRsnInf") {
+                        return Err("the bank returns a payment here, in a message that is no pain.002: look the payment up in the file, and release its row if it is to be paid again".into());
+                    }
                 }
                 self.open.push(element);
             }

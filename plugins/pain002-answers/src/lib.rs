@@ -3,11 +3,15 @@
 //! | setting | meaning | default |
 //! | --- | --- | --- |
 //! | `row_id` | which id of a payment is the row's key: `end_to_end` (`OrgnlEndToEndId`) or `instruction` (`OrgnlInstrId`) | `end_to_end` |
-//! | `one_block` | `yes` or `no`: each of our files has only one `PmtInf`, so that its status is the file's where the report has no `GrpSts` | `no` |
+//! | `one_block` | `yes` or `no`: each of our files has only one `PmtInf`, so that its status is the file's | `no` |
 //!
 //! `document` walks the XML, `text` keeps the words of its elements, and `report` decides which findings they make.
+//! `counts` chooses among the bank's counts of payments.
 
+mod counts;
 mod document;
+#[cfg(test)]
+mod fuzz;
 mod report;
 #[cfg(test)]
 mod tests;

@@ -3,8 +3,9 @@
 //! A payment is reported as soon as its element ends, so a report of any length needs the same memory.
 
 use waybill_guest::Failure;
-use waybill_guest::answers::{Finding, Findings, Settings};
+use waybill_guest::answers::{Count, Escaping, Finding, Findings, Settings, Word};
 
+use crate::counts::{BlockCounts, StatusCount, is_acceptance, number};
 use crate::text::{MOST_PIECES, Piece, Text, complete};
 
 #[derive(Clone, Copy)]
@@ -37,6 +38,9 @@ pub enum Field {
     Reason,
     /// The number of payments that we sent.
     Count,
+    /// The two halves of a count by status.
+    CountedPayments,
+    CountedStatus,
 }
 
 /// What the report says at one level.
@@ -45,12 +49,33 @@ struct Statement {
     id: Option<Piece>,
     status: Option<Piece>,
     reasons: Vec<Piece>,
-    count: Option<u64>,
+    count: Option<Word>,
+    counted_payments: Vec<Word>,
+    counted_statuses: Vec<Word>,
     /// For a block, the number of its payments that were reported as rows.
     listed: u64,
 }
 
 impl Statement {
+    fn count(&self) -> Option<u64> {
+        self.count.as_ref().and_then(number)
+    }
+
+    fn is_refused(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| status.word.is("RJCT") || status.word.is("CANC"))
+    }
+
+    fn take_counts(&mut self) -> Result<Vec<StatusCount>, Failure> {
+        if self.counted_payments.len() != self.counted_statuses.len() {
+            return Err("a count in NbOfTxsPerSts lacks its number or its status: ask the bank".into());
+        }
+        let pairs = self.counted_payments.drain(..).zip(self.counted_statuses.drain(..));
+        Ok(pairs
+            .filter(|(_, status)| !status.is("PART"))
+            .map(|(payments, status)| StatusCount { payments, status })
+            .collect())
+    }
+
     fn is_partly_accepted(&self) -> bool {
         self.status.as_ref().is_some_and(|status| status.word.is("PART"))
     }
@@ -66,6 +91,7 @@ pub struct Report {
     has_several_blocks: bool,
     /// A block whose status is the file's, unless the report turns out to have another block.
     held: Option<Statement>,
+    block_counts: BlockCounts,
     has_findings: bool,
 }
 
@@ -79,6 +105,7 @@ impl Report {
             first_block: None,
             has_several_blocks: false,
             held: None,
+            block_counts: BlockCounts::default(),
             has_findings: false,
         }
     }
@@ -93,7 +120,15 @@ impl Report {
             Field::Id => &mut statement.id,
             Field::Status => &mut statement.status,
             Field::Count => {
-                statement.count = text.take_whole()?.and_then(|count| count.word.text().parse().ok());
+                statement.count = text.take_whole()?.map(|count| count.word).filter(|count| number(count) > Some(0));
+                return Ok(());
+            }
+            Field::CountedPayments => {
+                statement.counted_payments.extend(text.take_whole()?.map(|piece| piece.word));
+                return Ok(());
+            }
+            Field::CountedStatus => {
+                statement.counted_statuses.extend(text.take_whole()?.map(|piece| piece.word));
                 return Ok(());
             }
             Field::Reason => {
@@ -117,13 +152,47 @@ impl Report {
         }
     }
 
-    pub fn finish(self, findings: &mut Findings) -> Result<(), Failure> {
+    pub fn finish(mut self, findings: &mut Findings) -> Result<(), Failure> {
+        self.report_counts(findings)?;
         let whole = self.held.as_ref().unwrap_or(&self.file);
         match &whole.status {
             Some(status) => self.report(Finding::file(&status.word), None, &whole.reasons, findings),
             None if self.has_findings => Ok(()),
             None => Err("the report gives no status, of the file or of any part of it: ask the bank".into()),
         }
+    }
+
+    fn report_counts(&mut self, findings: &mut Findings) -> Result<(), Failure> {
+        let mut counts = self.file.take_counts()?;
+        if counts.is_empty() {
+            let accepts_the_rest = self.file.is_partly_accepted()
+                || self.file.status.as_ref().is_some_and(|status| is_acceptance(&status.word));
+            let has_all_blocks = self.held.is_some()
+                || (self.options.one_block && !self.has_several_blocks)
+                || self.file.count() == Some(self.block_counts.payments());
+            counts = std::mem::take(&mut self.block_counts).into_counts(accepts_the_rest && !has_all_blocks);
+        }
+        let by_status = counts.iter().map(|count| Count::with_result(&count.payments, &count.status));
+        for count in self.file.count.iter().map(Count::total).chain(by_status) {
+            let delivery = self.delivery()?;
+            findings.count(Count {
+                escaping: delivery.escaping().unwrap_or(Escaping::Plain),
+                ..count.of(&delivery.word)
+            })?;
+        }
+        Ok(())
+    }
+
+    /// True if this block's status is the file's, unless the report has another block.
+    fn decides_the_file(&self, block: &Statement, id: &str) -> Result<bool, Failure> {
+        let is_the_one = self.options.one_block || self.delivery()?.word.text() == id;
+        let covers_the_file = self.file.count().zip(block.count()).map_or(is_the_one, |(all, own)| all == own);
+        if is_the_one && self.file.status.is_none() {
+            return Ok(covers_the_file);
+        }
+        // Some banks call a block refused when they refuse only the payments that they list.
+        let is_clear = block.status.is_some() && !(block.is_refused() && block.listed > 0);
+        Ok(covers_the_file && is_clear && !self.file.is_partly_accepted() && !self.file.is_refused())
     }
 
     fn end_payment(&mut self, findings: &mut Findings) -> Result<(), Failure> {
@@ -146,16 +215,24 @@ impl Report {
     }
 
     fn end_block(&mut self, findings: &mut Findings) -> Result<(), Failure> {
-        let block = std::mem::take(&mut self.block);
+        let mut block = std::mem::take(&mut self.block);
         let id = block.id.as_ref().ok_or("a block of payments has no OrgnlPmtInfId")?.word.text().into_owned();
+        let mut counts = block.take_counts()?;
+        if counts.is_empty() && block.listed == 0 && !block.is_partly_accepted() {
+            counts.extend(
+                block
+                    .count
+                    .clone()
+                    .zip(block.status.clone())
+                    .map(|(payments, status)| StatusCount { payments, status: status.word }),
+            );
+        }
+        self.block_counts.add(&id, counts);
         self.has_several_blocks |= *self.first_block.get_or_insert_with(|| id.clone()) != id;
         // Some banks repeat a block for each of its payments. If its status changes meanwhile, none is the file's.
         let status = |one: &Statement| one.status.as_ref().map(|status| status.word.text().into_owned());
         self.has_several_blocks |= self.held.as_ref().is_some_and(|held| status(held) != status(&block));
-        if !self.has_several_blocks
-            && self.file.status.is_none()
-            && (self.options.one_block || self.delivery()?.word.text() == id)
-        {
+        if !self.has_several_blocks && self.decides_the_file(&block, &id)? {
             self.held.get_or_insert(block);
             return Ok(());
         }
@@ -171,7 +248,7 @@ impl Report {
                 "a block is partly accepted, but none of its payments is listed: ask the bank which it has refused";
             return if is_told { Ok(()) } else { Err(why.into()) };
         }
-        if block.listed > 0 && block.count.is_some_and(|count| block.listed >= count) {
+        if block.listed > 0 && block.count().is_some_and(|count| block.listed >= count) {
             return Ok(());
         }
         self.has_findings = true;

@@ -7,7 +7,9 @@ const PARTLY_ACCEPTED: &str = include_str!("../samples/partly-accepted.xml");
 /// The findings between bars, `other`, or the failure's text.
 fn read(file: &str, settings: &[(&str, &str)]) -> String {
     match read_answer::<Pain002>(file, settings) {
-        Ok(found) => found.map_or("other".to_owned(), |lines| lines.join(" | ")),
+        Ok(found) => found.map_or("other".to_owned(), |lines| {
+            lines.into_iter().filter(|line| !line.contains(" counts ")).collect::<Vec<_>>().join(" | ")
+        }),
         Err(failure) => format!("fails: {}", failure.reason()),
     }
 }
@@ -61,7 +63,17 @@ fn a_blocks_status_is_the_files_only_if_it_is_the_one_block() {
         ("", &[("M", "ACCP", ""), ("M", "ACCP", "")], &[], "M file: ACCP accepted"),
         ("", &[("M", "RJCT", ""), ("B", "ACCP", "")], one, "M group M: RJCT refused | M group B: ACCP accepted"),
         ("", &[("M", "RJCT", ""), ("M", "ACCP", "")], one, "M group M: RJCT refused | M group M: ACCP accepted"),
-        ("ACTC", &[("M", "RJCT", "")], one, "M group M: RJCT refused | M file: ACTC received"),
+        ("ACTC", &[("M", "RJCT", "")], one, "M file: RJCT refused"),
+        ("ACCP", &[("B", "RJCT", "")], one, "M file: RJCT refused"),
+        ("ACTC", &[("B", "ACCP", "")], one, "M file: ACCP accepted"),
+        ("RJCT", &[("B", "ACCP", "")], one, "M group B: ACCP accepted | M file: RJCT refused"),
+        ("PART", &[("B", "RJCT", "")], one, "M group B: RJCT refused | M file: PART partly accepted"),
+        (
+            "ACCP",
+            &[("B", "RJCT", "1=")],
+            one,
+            "M row 1: RJCT refused | M group B: RJCT refused | M file: ACCP accepted",
+        ),
         ("", &[("B", "PART", "1=RJCT")], &[], "M row 1: RJCT refused"),
         ("PART", &[("B", "PART", "")], &[], "M file: PART partly accepted"),
         ("", &[("B", "RJCT", "1= 2=")], &[], "M row 1: RJCT refused | M row 2: RJCT refused"),
@@ -96,6 +108,7 @@ fn references_cdata_and_comments_are_read_as_xml_means_them() {
 fn only_a_whole_message_of_another_kind_is_other() {
     let statement = "<Document xmlns='urn:iso:std:iso:20022:tech:xsd:camt.053.001.08'><BkToCstmrStmt/></Document>";
     assert_eq!(read(statement, &[]), "other");
+    assert!(read(&statement.replace("BkToCstmrStmt", "RtrInf"), &[]).contains("the bank returns a payment"));
     for whole in [PARTLY_ACCEPTED.trim_end(), statement] {
         for end in 0..whole.len() {
             assert!(read(&whole[..end], &[]).starts_with("fails"), "{end}");
@@ -114,4 +127,22 @@ fn words_keep_their_places_in_a_long_report() {
     let payments: Vec<String> = (0..9000).map(|row| format!("R&amp;{row}=RJCT")).collect();
     let expected: Vec<String> = (0..9000).map(|row| format!("M row R&{row}: RJCT refused")).collect();
     assert_eq!(read(&report("", &[("B", "PART", &payments.join(" "))]), &[]), expected.join(" | "));
+}
+
+#[test]
+fn each_payment_is_in_one_count() {
+    let per_status = element("NbOfTxsPerSts", &(element("DtldNbOfTxs", "3") + &element("DtldSts", "PDNG")));
+    for (status, of_file, blocks, expected) in [
+        ("ACTC", "", &[("A", "RJCT", ""), ("B", "ACCP", ""), ("A", "RJCT", "")][..], "2 RJCT, 2 ACCP"),
+        ("PART", "", &[("A", "ACCP", ""), ("B", "PART", "1=RJCT")], ""),
+        ("PART", "<OrgnlNbOfTxs>4</OrgnlNbOfTxs>", &[("A", "ACCP", ""), ("B", "RJCT", "")], "4, 2 ACCP, 2 RJCT"),
+        ("PART", &per_status, &[("A", "PDNG", "")], "3 PDNG"),
+    ] {
+        let file = report(status, blocks).replace("</GrpSts>", &format!("</GrpSts>{of_file}"));
+        let found = read_answer::<Pain002>(file, &[]).unwrap().unwrap();
+        assert_eq!(
+            found.iter().filter_map(|line| line.strip_prefix("M counts ")).collect::<Vec<_>>().join(", "),
+            expected
+        );
+    }
 }

@@ -15,7 +15,7 @@ pub struct Piece {
 
 impl Piece {
     /// The escaping under which the host reads it right, if that matters.
-    fn escaping(&self) -> Option<Escaping> {
+    pub fn escaping(&self) -> Option<Escaping> {
         self.word.bytes().contains(&b'&').then_some(if self.is_cdata { Escaping::Plain } else { Escaping::Xml })
     }
 }

@@ -30,6 +30,19 @@ impl Rows {
         &self.columns
     }
 
+    /// The values of these columns in each row, wherever the query has them. It fails if the query lacks one.
+    pub fn named<const N: usize>(
+        self,
+        names: [&str; N],
+    ) -> Result<impl Iterator<Item = Result<[Value; N], Failure>> + use<N>, Failure> {
+        let mut places = [0; N];
+        for (place, name) in places.iter_mut().zip(names) {
+            let found = self.columns.iter().position(|column| column.name == name);
+            *place = found.ok_or_else(|| Failure::Invalid(format!("the query has no column {name}")))?;
+        }
+        Ok(self.map(move |row| row.map(|row| places.map(|place| row.get(place).cloned().unwrap_or(Value::Null)))))
+    }
+
     /// The next rows, without an allocation for each value. Use either this or the iterator.
     pub fn next_batch(&mut self) -> Result<Option<Batch>, Failure> {
         if self.unpacked.len() > 0 {

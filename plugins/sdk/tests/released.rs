@@ -5,3 +5,8 @@
 mod version_0_2_0 {
     include!("../../../tests/released/callers/waybill_guest-0.2.0.rs");
 }
+
+#[allow(warnings, clippy::all, clippy::pedantic, clippy::restriction, reason = "generated code that is never run")]
+mod version_0_3_0 {
+    include!("../../../tests/released/callers/waybill_guest-0.3.0.rs");
+}

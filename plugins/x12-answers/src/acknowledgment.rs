@@ -1,7 +1,7 @@
 //! The findings of a TA1, which is about our interchange, and of a 997 or 999, which is about our group and its sets.
 
 use waybill_guest::Failure;
-use waybill_guest::answers::{Finding, Findings, Settings, Word};
+use waybill_guest::answers::{Count, Finding, Findings, Settings, Word};
 
 use crate::segments::Segment;
 
@@ -37,13 +37,23 @@ pub struct Acknowledgment {
     /// A set's control number, from its AK2 until its result.
     set: Option<Word>,
     errors: Vec<Word>,
-    has_refused_set: bool,
+    /// The word with which a set was refused.
+    refusal: Option<Word>,
+    has_accepted_set: bool,
     has_result: bool,
 }
 
 impl Acknowledgment {
     pub const fn new(sets: Sets) -> Self {
-        Self { sets, delivery: None, set: None, errors: Vec::new(), has_refused_set: false, has_result: false }
+        Self {
+            sets,
+            delivery: None,
+            set: None,
+            errors: Vec::new(),
+            refusal: None,
+            has_accepted_set: false,
+            has_result: false,
+        }
     }
 
     /// Takes a segment between ST and SE.
@@ -64,7 +74,11 @@ impl Acknowledgment {
                 };
                 let finding = explained(finding.of(delivery), &code, segment);
                 findings.report(self.errors.iter().fold(finding, Finding::because))?;
-                self.has_refused_set |= !is_acceptance(&code);
+                if is_acceptance(&code) {
+                    self.has_accepted_set = true;
+                } else {
+                    self.refusal = Some(code);
+                }
                 self.errors.clear();
                 self.set = None;
             }
@@ -72,11 +86,21 @@ impl Acknowledgment {
                 let code = segment.word(1)?;
                 let [included, accepted] = [2, 4].map(|index| segment.text(index).parse::<u64>().ok());
                 let lacks_sets = accepted.zip(included).is_some_and(|(accepted, included)| accepted < included);
-                if is_acceptance(&code) && lacks_sets && !self.has_refused_set {
+                if is_acceptance(&code) && lacks_sets && self.refusal.is_none() {
                     return Err(
                         "AK9 accepts the group, but counts fewer accepted sets than it had: ask the partner".into()
                     );
                 }
+                let accepts_some = is_acceptance(&code) || code.is("P");
+                let code = match &self.refusal {
+                    // Some partners accept the group's envelope although they refuse each of its sets.
+                    Some(refusal) if accepts_some && accepted == Some(0) && !self.has_accepted_set => refusal.clone(),
+                    _ if accepts_some && accepted.is_some() && matches!(self.sets, Sets::Rows) => {
+                        findings.count(Count::with_result(&segment.word(4)?, &code).of(delivery))?;
+                        code
+                    }
+                    _ => code,
+                };
                 findings.report(explained(Finding::file(&code).of(delivery), &code, segment))?;
                 (self.delivery, self.has_result) = (None, true);
             }

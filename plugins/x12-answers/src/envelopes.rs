@@ -50,8 +50,23 @@ impl Within {
                 acknowledgment.take(segment, findings)?;
                 Self::Acknowledgment(acknowledgment)
             }
+            (Self::OtherSet, _) if is_rejection(segment) => {
+                return Err("the partner rejects something here, in an 824 or a 277, which this reader does not read: look it up in the file, and release its rows if they are to leave again".into());
+            }
             (Self::OtherSet, _) => Self::OtherSet,
         })
+    }
+}
+
+/// True for the segments in which an 824 rejects all or a part of something, and in which a 277 rejects a claim.
+fn is_rejection(segment: &Segment) -> bool {
+    match segment.id.as_str() {
+        "OTI" => segment.text(1).ends_with(['R', 'P']),
+        "STC" => {
+            segment.text(3) == "U"
+                || ["A3", "A4", "A6", "A7", "A8"].iter().any(|category| segment.text(1).starts_with(category))
+        }
+        _ => false,
     }
 }
 

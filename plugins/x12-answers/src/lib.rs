@@ -8,6 +8,8 @@
 
 mod acknowledgment;
 mod envelopes;
+#[cfg(test)]
+mod fuzz;
 mod segments;
 #[cfg(test)]
 mod tests;

@@ -66,3 +66,24 @@ fn what_is_cut_off_or_contradicts_itself_fails() {
     assert!(read(&contradicted, &[]).contains("counts fewer accepted sets"));
     assert!(read(&PARTLY_ACCEPTED.replace("HC*17", "HC*1\n7"), &[]).contains("a line break splits AK102"));
 }
+
+#[test]
+fn a_rejection_in_another_transaction_set_needs_a_person() {
+    for (segment, expected) in [
+        ("OTI*TR*TN*7", "rejects"),
+        ("OTI*TA*TN*7", "other"),
+        ("STC*A7:21*20260402*U", "rejects"),
+        ("STC*A1:19*20260402*WQ", "other"),
+    ] {
+        assert!(
+            read(&REFUSED.replace("ST*999", "ST*824").replace("IK5*R*5", segment), &[]).contains(expected),
+            "{segment}"
+        );
+    }
+}
+
+#[test]
+fn the_count_of_accepted_sets_is_read() {
+    assert!(read(&REFUSED.replace("AK9*R", "AK9*P"), &[]).ends_with("18 file: R refused (AK9*P*1*1*0)"));
+    assert!(read(PARTLY_ACCEPTED, &[("sets", "rows")]).ends_with("17 counts 1 P"));
+}

@@ -36,7 +36,9 @@ pub async fn measure(spool: Spool, bundle: String, cache: String) -> anyhow::Res
     let bundle = Plugins::open(&PluginSettings::new(cache.into()))?.load_one(bundle.as_ref()).await?;
     let destination = bundle.destinations.first().context("the bundle has no destination")?;
     let file = spool.create(0)?.finish().await?;
-    let real = recorded::Session::recording(Session::connect(&destination.endpoint, &SessionLimits::default()).await?);
+    let real = recorded::Session::recording(
+        Session::connect(&destination.account().to_endpoint().0, &SessionLimits::default()).await?,
+    );
     deliver(&bundle, destination, &file, Session::from(real.clone())).await?;
     let mut times = [0.0; 500];
     for time in &mut times {

@@ -1,4 +1,4 @@
-//! What `make mutants-sql` asks of the kit, by two environment variables: that a statement is run in another text, and
+//! What `make mutants-sql` asks of the kit, by two environment variables: that a statement or function is run in another text, and
 //! that the statements of each test are written down.
 
 use std::collections::BTreeSet;
@@ -18,19 +18,29 @@ const COVERAGE: &str = "WAYBILL_SQL_COVERAGE";
 
 #[derive(Deserialize)]
 struct Mutant {
-    original: String,
+    /// Without it, the mutated text replaces a function.
+    original: Option<String>,
     mutated: String,
 }
 
 /// The line before a test's database, where one was asked for.
 pub fn line(server: &Address) -> anyhow::Result<Option<Proxy>> {
-    if let Some(file) = asked(MUTANT) {
-        let text = std::fs::read_to_string(&file).with_context(|| format!("reading {}", file.display()))?;
-        let Mutant { original, mutated } = serde_json::from_str(&text)?;
+    if let Some(Mutant { original: Some(original), mutated }) = mutant()? {
         let rewrite: Rewrite = Arc::new(move |sql| (sql == original).then(|| mutated.clone()));
         return Proxy::start(server, Some(rewrite)).map(Some);
     }
     asked(COVERAGE).map(|_| Proxy::start(server, None)).transpose()
+}
+
+/// The statement that replaces a function in each test's database, where one was asked for.
+pub fn function() -> anyhow::Result<Option<String>> {
+    Ok(mutant()?.filter(|mutant| mutant.original.is_none()).map(|mutant| mutant.mutated))
+}
+
+fn mutant() -> anyhow::Result<Option<Mutant>> {
+    let Some(file) = asked(MUTANT) else { return Ok(None) };
+    let text = std::fs::read_to_string(&file).with_context(|| format!("reading {}", file.display()))?;
+    Ok(Some(serde_json::from_str(&text)?))
 }
 
 /// Writes down what passed the line, under the name that nextest gives the test.

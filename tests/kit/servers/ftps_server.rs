@@ -43,7 +43,11 @@ impl FtpsServer {
 
     /// False for Pure-FTPd, unless the test runs as root.
     pub fn can_start(server: &str) -> bool {
-        !server.starts_with("pure-ftpd") || rustix::process::geteuid().is_root()
+        let can_start = !server.starts_with("pure-ftpd") || rustix::process::geteuid().is_root();
+        if !can_start {
+            crate::leave_out("Pure-FTPd needs root");
+        }
+        can_start
     }
 
     async fn run(script: &str, arguments: &str) -> anyhow::Result<Self> {

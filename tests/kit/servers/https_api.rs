@@ -30,6 +30,8 @@ pub enum Fault {
     Cut,
     /// The reply has this status, and quotes our credentials.
     Status(u16),
+    /// The reply is 429, and asks to wait for so many seconds.
+    RetryAfter(u32),
     Wait(Gate),
 }
 
@@ -152,6 +154,12 @@ async fn answer(state: Arc<Mutex<State>>, request: Request) -> Option<Reply> {
                 let quoted =
                     Reply::new(status, format!("you sent {}", request.header("Authorization").unwrap_or("nothing")));
                 return Some(Reply { headers: vec![("Location".to_owned(), request.target)], ..quoted });
+            }
+            Some(Fault::RetryAfter(seconds)) => {
+                return Some(Reply {
+                    headers: vec![("Retry-After".to_owned(), seconds.to_string())],
+                    ..Reply::new(429, "")
+                });
             }
             Some(Fault::Wait(gate)) => gate.pass().await,
             None => {}

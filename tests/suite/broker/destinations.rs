@@ -14,7 +14,7 @@ use waybill_store::{
 use waybill_tests::seeded_database::{CHECKED, check_of};
 use waybill_tests::{Attempt, SeededDatabase};
 
-const PROBE: Duration = Duration::from_secs(30);
+const PROBE: Duration = Duration::from_secs(20);
 
 fn joined(tenant: Uuid, revision: i32) -> JoinedDestination {
     JoinedDestination {
@@ -43,19 +43,9 @@ async fn facts(db: &SeededDatabase, job: Uuid, period: Option<Duration>) -> anyh
     store::policy_facts(&db.worker, job, period).await?.context("no such job")
 }
 
-/// Lets an interval of every pause pass.
-async fn pass(db: &SeededDatabase, interval: &str) -> anyhow::Result<()> {
-    let statement = format!(
-        "UPDATE destinations SET paused_at = paused_at - interval '{interval}',
-                paused_until = paused_until - interval '{interval}', probe_until = probe_until - interval '{interval}'"
-    );
-    db.run(Role::Worker, &statement).await?;
-    Ok(())
-}
-
 #[tokio::test]
 async fn plg_01_the_newest_manifest_stands_and_the_operators_switch_is_kept() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let first = joined(db.tenant, 2);
     assert_eq!(join(&db, &first).await?, JoinOutcome::Joined);
     db.run(Role::Api, &format!("UPDATE destinations SET enabled = false WHERE id = '{}'", first.id)).await?;
@@ -88,7 +78,7 @@ async fn plg_01_the_newest_manifest_stands_and_the_operators_switch_is_kept() ->
 
 #[tokio::test]
 async fn plg_01_hosts_that_join_a_new_destination_at_the_same_instant_all_serve_it() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     // The instant is short, so it is tried often.
     for round in 0..500 {
         let new = JoinedDestination { name: format!("new {round}"), ..joined(db.tenant, 1) };
@@ -100,7 +90,7 @@ async fn plg_01_hosts_that_join_a_new_destination_at_the_same_instant_all_serve_
 
 #[tokio::test]
 async fn plg_01_of_destinations_that_take_one_name_at_the_same_instant_one_gets_it() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     for round in 0..100 {
         let rivals = [(); 4].map(|()| JoinedDestination { name: format!("new {round}"), ..joined(db.tenant, 1) });
         let mut answers = futures::future::try_join_all(rivals.iter().map(|one| join(&db, one))).await?;
@@ -125,7 +115,7 @@ async fn row(db: &SeededDatabase, id: Uuid) -> anyhow::Result<serde_json::Map<St
 #[tokio::test]
 async fn plg_01_all_that_a_bundle_says_of_a_destination_is_taken_over_and_nothing_else_is_touched() -> anyhow::Result<()>
 {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let digests = |manifest: &str, settings: &str| json!({ "builder": "b", "destination": "d", "manifest": manifest, "settings": settings, "contract": settings });
     let first = JoinedDestination { digests: digests("first", "first"), ..joined(db.tenant, 1) };
     assert_eq!(join(&db, &first).await?, JoinOutcome::Joined);
@@ -174,7 +164,7 @@ async fn plg_01_all_that_a_bundle_says_of_a_destination_is_taken_over_and_nothin
 
 #[tokio::test]
 async fn plg_01_a_destination_never_changes_hands_and_names_are_unique_in_a_tenant() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let ours = joined(db.tenant, 1);
     assert_eq!(join(&db, &ours).await?, JoinOutcome::Joined);
     for foreign in [
@@ -192,7 +182,7 @@ async fn plg_01_a_destination_never_changes_hands_and_names_are_unique_in_a_tena
 
 #[tokio::test]
 async fn plg_01_destinations_are_joined_together_or_not_at_all() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let named = |id: u128, name: &str, revision: i32| JoinedDestination {
         id: Uuid::from_u128(id),
         name: name.to_owned(),
@@ -221,7 +211,7 @@ async fn plg_01_destinations_are_joined_together_or_not_at_all() -> anyhow::Resu
 
 #[tokio::test]
 async fn plg_01_two_destinations_change_names_and_one_name_is_never_two_destinations() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let named = |id: u128, name: &str| JoinedDestination {
         id: Uuid::from_u128(id),
         name: name.to_owned(),
@@ -241,7 +231,7 @@ async fn plg_01_two_destinations_change_names_and_one_name_is_never_two_destinat
 
 #[tokio::test]
 async fn clm_06_a_pause_grows_as_policy_reckons_and_one_job_at_a_time_probes() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let (probing, waiting) = (db.queued().await?, db.queued().await?);
     let destination = db.destination;
     assert!(!store::take_probe(&db.worker, destination, probing, PROBE).await?, "it is not paused");
@@ -257,7 +247,7 @@ async fn clm_06_a_pause_grows_as_policy_reckons_and_one_job_at_a_time_probes() -
         );
         assert!(!store::take_probe(&db.worker, destination, probing, PROBE).await?, "its delay is not over");
 
-        pass(&db, "15 minutes").await?;
+        db.database.pass("15 minutes").await?;
         assert!(store::take_probe(&db.worker, destination, probing, PROBE).await?);
         assert!(!store::take_probe(&db.worker, destination, waiting, PROBE).await?, "two jobs probe at once");
         assert_eq!(facts(&db, waiting, None).await?.pause.context("no pause")?.probing, Some(probing));
@@ -272,13 +262,13 @@ async fn clm_06_a_pause_grows_as_policy_reckons_and_one_job_at_a_time_probes() -
 
 #[tokio::test]
 async fn clm_06_a_probe_keeps_its_place_while_its_attempt_lives_and_no_longer() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let (first, second) = (db.queued().await?, db.queued().await?);
     let _ = store::pause_destination(&db.worker, db.destination, first).await?;
-    pass(&db, "15 minutes").await?;
+    db.database.pass("15 minutes").await?;
     assert!(store::take_probe(&db.worker, db.destination, first, PROBE).await?);
     let claimed = db.claimed(first).await?;
-    pass(&db, "15 minutes").await?;
+    db.database.pass("21 seconds").await?;
     assert!(!store::take_probe(&db.worker, db.destination, second, PROBE).await?, "a build is under way");
     db.expire(Attempt { job: first, attempt: claimed.attempt }).await?;
     assert!(store::take_probe(&db.worker, db.destination, second, PROBE).await?, "a dead worker kept the probe");
@@ -289,17 +279,17 @@ async fn clm_06_a_probe_keeps_its_place_while_its_attempt_lives_and_no_longer() 
 
 #[tokio::test]
 async fn clm_06_only_the_probing_jobs_own_running_attempt_keeps_the_probe() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let (first, second, stranger) = (db.queued().await?, db.queued().await?, db.queued().await?);
     let probe = async |job| store::take_probe(&db.worker, db.destination, job, PROBE).await;
     let _ = store::pause_destination(&db.worker, db.destination, first).await?;
-    pass(&db, "15 minutes").await?;
+    db.database.pass("15 minutes").await?;
     assert!(probe(first).await?);
     db.claimed(stranger).await?;
-    pass(&db, "15 minutes").await?;
+    db.database.pass("21 seconds").await?;
     assert!(probe(second).await?, "a stranger's attempt kept the probe");
     let attempt = Attempt { job: second, attempt: db.claimed(second).await?.attempt };
-    pass(&db, "15 minutes").await?;
+    db.database.pass("21 seconds").await?;
     assert!(!probe(first).await?, "a build is under way");
     assert_eq!(db.authorize(attempt).await?, Authorization::Authorized);
     assert!(probe(first).await?, "past cutoff two it has reached the partner");
@@ -308,7 +298,7 @@ async fn clm_06_only_the_probing_jobs_own_running_attempt_keeps_the_probe() -> a
 
 #[tokio::test]
 async fn clm_06_attention_stays_until_someone_clears_it() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let job = db.queued().await?;
     assert!(store::mark_attention(&db.worker, db.destination, "unknown host key").await?);
     let since = store::destination_state(&db.worker, db.destination)
@@ -331,7 +321,7 @@ async fn clm_06_attention_stays_until_someone_clears_it() -> anyhow::Result<()> 
 
 #[tokio::test]
 async fn clm_06_policy_reads_terms_clock_and_starts_in_one_look() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let in_2100 = time::OffsetDateTime::from_unix_timestamp(4_102_444_800)?;
     let scheduled = db.create(&NewJob { not_before: Some(in_2100), ..db.new_job() }).await?;
     let later = facts(&db, scheduled, None).await?;
@@ -359,7 +349,7 @@ async fn clm_06_policy_reads_terms_clock_and_starts_in_one_look() -> anyhow::Res
 
 #[tokio::test]
 async fn del_05_a_proof_holds_for_the_server_that_gave_it() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let find = async |fingerprint: &str| {
         let found = store::find_check(&db.worker, db.destination, CHECKED, fingerprint).await?;
         anyhow::Ok(found.map(|showed| showed.proof))
@@ -400,7 +390,7 @@ async fn del_05_a_proof_holds_for_the_server_that_gave_it() -> anyhow::Result<()
 
 #[tokio::test]
 async fn plg_01_enabling_asks_again_for_what_it_was_decided_by() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let (destination, contract) = (joined(db.tenant, 1), json!({ "publishes_whole": true }));
     let digests = json!({ "checked": CHECKED });
     let destination = JoinedDestination { contract: contract.clone(), digests, ..destination };

@@ -9,7 +9,7 @@ use waybill_store::{self as store, OutboxAnswer, Pool};
 use waybill_tests::SeededDatabase;
 use waybill_upkeep::{Dispatcher, DispatcherError, DispatcherSettings, Drained};
 
-use super::{claim, pass_outbox};
+use super::claim;
 
 fn dispatcher(pool: &Pool) -> Result<Dispatcher, DispatcherError> {
     let settings = DispatcherSettings::new("dispatcher-1");
@@ -22,7 +22,7 @@ fn accepted(drained: &Drained) -> u32 {
 
 #[tokio::test]
 async fn out_01_out_03_two_dispatchers_emit_each_entry_once_a_page_at_a_time() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     for _ in 0..25 {
         db.queued().await?;
     }
@@ -41,12 +41,12 @@ async fn out_01_out_03_two_dispatchers_emit_each_entry_once_a_page_at_a_time() -
 #[tokio::test]
 async fn out_04_out_09_a_dead_owners_page_is_taken_over_and_its_late_completion_matches_nothing() -> anyhow::Result<()>
 {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     db.queued().await?;
     let pool = db.pool(Role::Dispatcher).await?;
     let dead = claim(&pool, 10).await?.pop().context("an entry")?;
     assert_eq!(claim(&pool, 10).await?, [], "a leased entry was claimed");
-    pass_outbox(&db, "61 seconds").await?;
+    db.database.pass("61 seconds").await?;
     let taken = claim(&pool, 10).await?.pop().context("an expired entry")?;
     assert_eq!((taken.message, taken.claims), (dead.message, 2));
 
@@ -59,25 +59,25 @@ async fn out_04_out_09_a_dead_owners_page_is_taken_over_and_its_late_completion_
     assert_eq!(store::complete_outbox(&pool, &[taken.message], Some(taken.token)).await?[0], OutboxAnswer::Applied);
     assert_eq!(store::complete_outbox(&pool, &[dead.message], Some(dead.token)).await?[0], OutboxAnswer::Terminal);
     assert_eq!(store::complete_outbox(&pool, &[Uuid::new_v4()], Some(dead.token)).await?[0], OutboxAnswer::Missing);
-    pass_outbox(&db, "1 day").await?;
+    db.database.pass("1 day").await?;
     assert_eq!(claim(&pool, 10).await?, [], "a published entry was claimed again");
     Ok(())
 }
 
 #[tokio::test]
 async fn out_04_an_expired_lease_that_nobody_took_over_still_completes() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     db.queued().await?;
     let pool = db.pool(Role::Dispatcher).await?;
     let entry = claim(&pool, 10).await?.pop().context("an entry")?;
-    pass_outbox(&db, "1 day").await?;
+    db.database.pass("1 day").await?;
     assert_eq!(store::complete_outbox(&pool, &[entry.message], Some(entry.token)).await?[0], OutboxAnswer::Applied);
     Ok(())
 }
 
 #[tokio::test]
 async fn out_06_a_broker_that_fails_loses_nothing_and_is_tried_again_after_a_backoff() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     db.queued().await?;
     let pool = db.pool(Role::Dispatcher).await?;
     // The worker's login may not publish, so this broker refuses everything.
@@ -97,14 +97,14 @@ async fn out_06_a_broker_that_fails_loses_nothing_and_is_tried_again_after_a_bac
 
     let mending = dispatcher(&pool)?;
     assert_eq!(mending.run_once().await?, Drained::default(), "it did not wait for the backoff");
-    pass_outbox(&db, "1 minute").await?;
+    db.database.pass("1 minute").await?;
     assert_eq!(accepted(&mending.run_once().await?), 1);
     Ok(())
 }
 
 #[tokio::test]
 async fn out_05_what_is_let_go_of_untouched_is_ready_at_once_and_not_counted() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     for _ in 0..3 {
         db.queued().await?;
     }
@@ -126,7 +126,7 @@ async fn out_05_what_is_let_go_of_untouched_is_ready_at_once_and_not_counted() -
 
 #[tokio::test]
 async fn out_03_a_lease_that_does_not_outlast_a_page_is_refused() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let pool = db.pool(Role::Dispatcher).await?;
     let with = |settings| {
         Dispatcher::new(pool.clone(), Publisher::new(pool.clone()), settings, CancellationToken::new()).err()
@@ -142,7 +142,7 @@ async fn out_03_a_lease_that_does_not_outlast_a_page_is_refused() -> anyhow::Res
 
 #[tokio::test]
 async fn out_03_told_to_stop_a_dispatcher_claims_nothing() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     db.queued().await?;
     let (pool, stop) = (db.pool(Role::Dispatcher).await?, CancellationToken::new());
     let settings = DispatcherSettings::new("dispatcher-1");

@@ -3,7 +3,7 @@ use uuid::Uuid;
 use waybill_rules::job::facts::{FileFacts, Sha256};
 use waybill_rules::job::on_record::KeyHistory;
 use waybill_rules::job::status::{FailureReason, Role};
-use waybill_store::{self as store, Authorization, Delivery, DeliveryOutcome, FinalPlace};
+use waybill_store::{self as store, Authorization, DeliveryOutcome, FileToAuthorize, FinalPlace};
 use waybill_tests::{Attempt, SeededDatabase};
 
 async fn history(db: &SeededDatabase, of: Attempt) -> anyhow::Result<KeyHistory> {
@@ -26,7 +26,7 @@ async fn replacement(db: &SeededDatabase, original: Uuid) -> anyhow::Result<Uuid
 /// Authorizes under a given name with content that only this seed has.
 async fn authorize(db: &SeededDatabase, of: Attempt, name: &str, seed: u8) -> anyhow::Result<FileFacts> {
     let expected = FileFacts { name: name.to_owned(), bytes: u64::from(seed), sha256: Sha256([seed; 32]) };
-    let delivery = Delivery {
+    let delivery = FileToAuthorize {
         expected: expected.clone(),
         last_part: name.to_owned(),
         reused: true,

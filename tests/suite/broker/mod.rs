@@ -38,21 +38,3 @@ pub async fn publish(publisher: &Publisher, job: Uuid) -> anyhow::Result<Uuid> {
 pub async fn claim(dispatcher: &Pool, page: u32) -> anyhow::Result<Vec<ClaimedEntry>> {
     Ok(store::claim_outbox(dispatcher, store::BROKER_CHANNEL, "dispatcher-1", Uuid::new_v4(), page, HOLD).await?)
 }
-
-/// Lets an interval pass for all wake-ups: what they wait for comes that much nearer.
-pub async fn pass(db: &SeededDatabase, interval: &str) -> anyhow::Result<()> {
-    let statement = format!(
-        "UPDATE wakeups SET ready_at = ready_at - interval '{interval}', taken_until = taken_until - interval '{interval}'"
-    );
-    db.run(Role::Worker, &statement).await?;
-    Ok(())
-}
-
-/// Moves the outbox's times into the past by this interval.
-pub async fn pass_outbox(db: &SeededDatabase, interval: &str) -> anyhow::Result<()> {
-    let statement = format!(
-        "UPDATE outbox_claims SET ready_at = ready_at - interval '{interval}', expires_at = expires_at - interval '{interval}'"
-    );
-    db.run(Role::Dispatcher, &statement).await?;
-    Ok(())
-}

@@ -9,7 +9,7 @@ use waybill_rules::job::status::Role;
 use waybill_store::NewJob;
 use waybill_tests::{SeededDatabase, wait};
 
-use super::{pass, publish, publisher, receiver};
+use super::{publish, publisher, receiver};
 
 async fn one(db: &SeededDatabase, worker: &str) -> anyhow::Result<Wakeup> {
     let mut received = receiver(db, worker).receive(&[db.destination], 10).await?;
@@ -19,7 +19,7 @@ async fn one(db: &SeededDatabase, worker: &str) -> anyhow::Result<Wakeup> {
 
 #[tokio::test]
 async fn clm_06_a_wakeup_that_is_handed_back_comes_back_after_its_delay_however_often() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let job = db.queued().await?;
     publish(&publisher(&db).await?, job).await?;
     let receiver = receiver(&db, "worker-1");
@@ -27,9 +27,9 @@ async fn clm_06_a_wakeup_that_is_handed_back_comes_back_after_its_delay_however_
         let wakeup = one(&db, "worker-1").await?;
         assert_eq!((wakeup.job, wakeup.deliveries), (job, time));
         assert!(receiver.hand_back(&wakeup, Duration::from_hours(1)).await?);
-        pass(&db, "59 minutes").await?;
+        db.database.pass("59 minutes").await?;
         assert_eq!(receiver.receive(&[db.destination], 10).await?, [], "it came too early");
-        pass(&db, "1 minute").await?;
+        db.database.pass("1 minute").await?;
     }
     assert_eq!(db.found(job).await?.attempt_count, 0);
     Ok(())
@@ -37,7 +37,7 @@ async fn clm_06_a_wakeup_that_is_handed_back_comes_back_after_its_delay_however_
 
 #[tokio::test]
 async fn brk_03_a_wakeup_is_received_only_where_its_destination_is_served() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let other = db.destination(db.tenant, json!({})).await?;
     publish(&publisher(&db).await?, db.queued().await?).await?;
     let receiver = receiver(&db, "worker-1");
@@ -49,27 +49,27 @@ async fn brk_03_a_wakeup_is_received_only_where_its_destination_is_served() -> a
 
 #[tokio::test]
 async fn brk_01_a_wakeup_whose_consumer_died_comes_again_when_its_hold_ends() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     publish(&publisher(&db).await?, db.queued().await?).await?;
     let (dead, living) = (receiver(&db, "worker-1"), receiver(&db, "worker-2"));
     let lost = one(&db, "worker-1").await?;
-    pass(&db, "59 seconds").await?;
+    db.database.pass("59 seconds").await?;
     assert_eq!(living.receive(&[db.destination], 10).await?, [], "it is still held");
-    pass(&db, "1 second").await?;
+    db.database.pass("1 second").await?;
     let again = one(&db, "worker-2").await?;
     assert_eq!((again.message, again.deliveries), (lost.message, 2));
 
     assert!(!dead.hand_back(&lost, Duration::ZERO).await?);
     assert!(!dead.settle(&lost).await?, "the late consumer settled what another holds");
     assert!(living.settle(&again).await?);
-    pass(&db, "1 day").await?;
+    db.database.pass("1 day").await?;
     assert_eq!(living.receive(&[db.destination], 10).await?, []);
     Ok(())
 }
 
 #[tokio::test]
 async fn cre_04_priority_orders_wakeups_across_destinations_and_of_each_the_time_they_wait() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let other = db.destination(db.tenant, json!({})).await?;
     let publisher = publisher(&db).await?;
     let mut jobs = Vec::new();
@@ -91,7 +91,7 @@ async fn cre_04_priority_orders_wakeups_across_destinations_and_of_each_the_time
 
 #[tokio::test]
 async fn brk_03_a_long_backlog_of_one_destination_keeps_no_other_waiting() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let other = db.destination(db.tenant, json!({})).await?;
     let publisher = publisher(&db).await?;
     for most in [1, 3] {
@@ -117,7 +117,7 @@ async fn brk_03_a_long_backlog_of_one_destination_keeps_no_other_waiting() -> an
 #[tokio::test]
 async fn a_worker_that_hands_a_wakeup_back_does_not_poll_in_a_fixed_rhythm() -> anyhow::Result<()> {
     const POLL: Duration = Duration::from_secs(2);
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     publish(&publisher(&db).await?, db.queued().await?).await?;
     let receiver = receiver(&db, "worker-1");
     let mut subscription = receiver.clone().subscribe(POLL);
@@ -135,7 +135,7 @@ async fn a_worker_that_hands_a_wakeup_back_does_not_poll_in_a_fixed_rhythm() -> 
 
 #[tokio::test]
 async fn brk_03_a_job_that_is_woken_again_and_again_has_one_wakeup_beside_those_that_are_held() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let (publisher, receiver) = (publisher(&db).await?, receiver(&db, "worker-1"));
     let (job, beside) = (db.queued().await?, db.queued().await?);
     let wakeups = async |of: Uuid| db.count(&format!("SELECT count(*) FROM wakeups WHERE job_id = '{of}'")).await;
@@ -158,7 +158,7 @@ async fn brk_03_a_job_that_is_woken_again_and_again_has_one_wakeup_beside_those_
 
 #[tokio::test]
 async fn out_07_a_message_that_is_published_twice_is_one_wakeup() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let (publisher, job, message) = (publisher(&db).await?, db.queued().await?, Uuid::new_v4());
     assert_eq!(publisher.publish(message, job).await?, Published::Accepted);
     assert_eq!(publisher.publish(message, job).await?, Published::Duplicate);
@@ -171,7 +171,7 @@ async fn out_07_a_message_that_is_published_twice_is_one_wakeup() -> anyhow::Res
 
 #[tokio::test]
 async fn out_07_a_job_that_is_gone_or_not_queued_has_nothing_to_be_woken_for() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let publisher = publisher(&db).await?;
     assert_eq!(publisher.publish(Uuid::new_v4(), db.running().await?.job).await?, Published::NothingToWake);
     assert_eq!(publisher.publish(Uuid::new_v4(), Uuid::new_v4()).await?, Published::NothingToWake);
@@ -181,7 +181,7 @@ async fn out_07_a_job_that_is_gone_or_not_queued_has_nothing_to_be_woken_for() -
 
 #[tokio::test]
 async fn brk_01_two_workers_at_once_never_hold_the_same_wakeup_and_leave_none() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let publisher = publisher(&db).await?;
     let mut published = BTreeSet::new();
     for _ in 0..30 {
@@ -206,7 +206,7 @@ async fn brk_01_two_workers_at_once_never_hold_the_same_wakeup_and_leave_none() 
 
 #[tokio::test]
 async fn brk_01_a_wakeup_that_another_statement_locks_holds_nobody_up() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let publisher = publisher(&db).await?;
     let (first, second) = (db.queued().await?, db.queued().await?);
     for job in [first, second] {
@@ -223,7 +223,7 @@ async fn brk_01_a_wakeup_that_another_statement_locks_holds_nobody_up() -> anyho
 
 #[tokio::test]
 async fn brk_01_a_publish_wakes_a_worker_that_waits() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
+    let db = SeededDatabase::with_clock().await?;
     let (publisher, job) = (publisher(&db).await?, db.queued().await?);
     let waiting = tokio::spawn({
         let (receiver, destination) = (receiver(&db, "worker-1"), db.destination);

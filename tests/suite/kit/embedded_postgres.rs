@@ -88,7 +88,7 @@ async fn kit_postgres_that_cannot_start_says_why() -> anyhow::Result<()> {
 #[tokio::test]
 async fn kit_postgres_names_the_parent_that_its_account_cannot_enter() -> anyhow::Result<()> {
     if !rustix::process::geteuid().is_root() {
-        // Only root runs the server as somebody else.
+        waybill_tests::leave_out("only root runs the server as somebody else");
         return Ok(());
     }
     let closed = tempfile::tempdir()?;

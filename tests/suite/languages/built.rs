@@ -50,6 +50,7 @@ async fn build(
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn plg_07_rarer_and_wrong_settings_mean_the_same_in_three_languages() -> anyhow::Result<()> {
     let partners = Partners::sharing_the_cache()?;
     let bundles = bundles(&partners).await?;
@@ -101,6 +102,7 @@ async fn plg_07_rarer_and_wrong_settings_mean_the_same_in_three_languages() -> a
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn what_only_rust_offers_is_refused_by_name() -> anyhow::Result<()> {
     let partners = Partners::sharing_the_cache()?;
     for (language, bundle) in bundles(&partners).await?.into_iter().skip(1) {

@@ -12,7 +12,7 @@ use Role::{Api, Corrector, Dispatcher, Reader, Reconciler, Recovery, Worker};
 use waybill_tests::SeededDatabase;
 
 /// They can only be read.
-const VIEWS: [&str; 10] = [
+const VIEWS: [&str; 11] = [
     "answer_troubles",
     "awaited_statements",
     "concerns",
@@ -20,6 +20,7 @@ const VIEWS: [&str; 10] = [
     "destination_limits",
     "event_data",
     "long_name_waits",
+    "open_concerns",
     "open_problems",
     "unclear_answers",
     "waiting_for_people",
@@ -45,7 +46,9 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("destination_versions", BUT_DISPATCHER, ""),
     ("served_versions", BUT_DISPATCHER, ""),
     ("small_exports", BUT_DISPATCHER, ""),
+    ("member_sizes", &[Worker], ""),
     ("concerns", BUT_DISPATCHER, ""),
+    ("open_concerns", BUT_DISPATCHER, ""),
     ("waiting_for_people", BUT_DISPATCHER, ""),
     ("unclear_answers", BUT_DISPATCHER, ""),
     ("problems", BUT_DISPATCHER, ""),
@@ -115,6 +118,8 @@ const INSERT: &[(&str, &[Role], &str)] = &[
     ("upload_chunks", &[Api, Worker], "upload_id number content is_compressed"),
     ("deliveries", &[Api], "upload_id not_after deadline"),
     ("small_exports", &[Worker], "job_id version size skip why"),
+    ("member_sizes", &[Worker], "job_id sizes"),
+    ("row_amounts", &[Worker], ""),
     ("row_files", &[Worker], "upload_id batch_id positions"),
     ("file_references", &[Worker], "destination_id sha256 reference"),
     (
@@ -158,7 +163,7 @@ const INSERT: &[(&str, &[Role], &str)] = &[
     ("idempotency_keys", &[Api], "tenant_id key operation fingerprint started_by answered_at answer"),
     ("restores", &[Corrector], "statement declared_by"),
     ("standing_orders", &[Api], "destination_id times reason ordered_by"),
-    ("api_tokens", &[Api], "id name sha256 tenant_id roles grants kind created_by expires_at proves_name"),
+    ("api_tokens", &[Api], "id name sha256 tenant_id roles grants kind created_by expires_at proves_name issuers"),
     ("audit", &[Api, Worker, Corrector], "tenant_id actor action target detail origin outcome request_id"),
     ("export_jobs", &[Api], "trace_parent builds_anew"),
     ("hosts", &[Api, Worker, Recovery], "report"),
@@ -170,12 +175,13 @@ const INSERT: &[(&str, &[Role], &str)] = &[
 
 const UPDATE: &[(&str, &[Role], &str)] = &[
     ("answers", &[Worker], "upload_id bytes sha256"),
-    ("answer_folders", &[Worker], "listed_at problem problem_since token expires_at"),
+    ("answer_folders", &[Worker], "listed_at problem problem_since token expires_at due_at"),
     ("uploads", &[Api, Worker], "chunks bytes sha256 review_at"),
     ("uploads", &[Api], "name folded_name named_at"),
     ("schedules", &[Api], "since last_occurrence known_system known_timeline"),
     ("export_jobs", &[Worker], "row_count"),
     ("small_exports", &[Worker], "version size skip why approved_by"),
+    ("member_sizes", &[Worker], "sizes"),
     ("small_exports", &[Api], "approved_by"),
     (
         "export_jobs",
@@ -225,7 +231,7 @@ const UPDATE: &[(&str, &[Role], &str)] = &[
     ("api_tokens", &[Api], "revoked_at last_used_at"),
     ("hosts", &[Api, Worker, Recovery], "report"),
     ("worker_requests", &[Worker], "taken answer"),
-    ("webhooks", &[Dispatcher], "types tenant_id kind"),
+    ("webhooks", &[Dispatcher], "types tenant_id kind refused_recipients"),
     ("acknowledged_findings", &[Api], "until acknowledged_by reason"),
     ("destinations", &[Api], "one_session_until"),
     ("hosts", &[Api, Worker, Dispatcher, Recovery, Reconciler], "roles serves seen_at stopped_at"),
@@ -243,7 +249,7 @@ const DELETE: &[(&str, &[Role])] = &[
 async fn tables(connection: &mut PgConnection) -> anyhow::Result<BTreeMap<String, Vec<String>>> {
     let rows: Vec<(String, String)> = sqlx::query_as(
         "SELECT relname::text, attname::text FROM pg_class JOIN pg_attribute ON attrelid = pg_class.oid
-         WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p', 'v', 'm') AND attnum > 0 AND NOT attisdropped",
+         WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p', 'v', 'm') AND attnum > 0 AND NOT attisdropped AND attgenerated = ''",
     )
     .fetch_all(connection)
     .await?;

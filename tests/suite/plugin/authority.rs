@@ -72,7 +72,7 @@ impl Rehearsal {
     }
 
     async fn session(&self) -> anyhow::Result<Session> {
-        Ok(Session::connect(&self.bundle.destinations[0].endpoint, &SessionLimits::default()).await?)
+        Ok(Session::connect(&self.bundle.destinations[0].account().to_endpoint().0, &SessionLimits::default()).await?)
     }
 
     fn names(&self, destination: &Destination) -> anyhow::Result<Arc<Names>> {

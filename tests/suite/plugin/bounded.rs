@@ -47,10 +47,6 @@ async fn plg_03_each_misbehaving_build_is_bounded_classified_and_costs_nothing_e
         (&[("behaviour", "too-much-entropy")], |error| is_limit(error, LimitKind::HostCall)),
         (&[("behaviour", "too-much-entropy"), ("bytes", "65537")], |error| is_limit(error, LimitKind::HostCall)),
         (&[("behaviour", "big-list"), ("bytes", "4194305")], |error| is_limit(error, LimitKind::HostCall)),
-        (
-            &[("behaviour", "big-list"), ("bytes", "1048577")],
-            |error| matches!(error, CallError::Failed { kind: FailureKind::Invalid, text } if text.contains("chunks")),
-        ),
         (&[("behaviour", "big-failure")], |error| is_limit(error, LimitKind::HostCall)),
         (
             &[("behaviour", "panic"), ("message", "the margins are too narrow")],

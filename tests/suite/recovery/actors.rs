@@ -12,8 +12,8 @@ use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::status::{EventKind, FailureReason, Role};
 use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
 use waybill_store::{
-    self as store, Authorization, CorrectedOutcome, Correction, Decision, DeliveryOutcome, EvidenceKind,
-    NewReplacement, Pool, ReconciledOutcome, Reconciliation, ReconciliationByHand, StoreError, TakeOverKind, Write,
+    self as store, Authorization, CorrectedOutcome, Correction, DeliveryOutcome, EvidenceKind, NewReplacement,
+    OutcomeDecision, Pool, ReconciledOutcome, Reconciliation, ReconciliationByHand, StoreError, TakeOverKind, Write,
 };
 use waybill_tests::seeded_database::{MAX_ATTEMPTS, OpenTransaction};
 use waybill_tests::{Attempt, SeededDatabase};
@@ -328,8 +328,8 @@ pub fn reconciliation(of: Attempt, conclusion: ReconciledOutcome) -> Reconciliat
 }
 
 #[expect(clippy::expect_used, reason = "the words stand beside it")]
-pub fn decision() -> Decision {
-    Decision::new("rosa", "the partner sent its log", "case 4711").expect("all words are there")
+pub fn decision() -> OutcomeDecision {
+    OutcomeDecision::new("rosa", "the partner sent its log", "case 4711").expect("all words are there")
 }
 
 pub const CASES: [TakeOverKind; 4] =

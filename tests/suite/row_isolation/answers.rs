@@ -7,8 +7,8 @@ use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::status::{EventKind, FailureReason, Role};
 use waybill_store::{
-    self as store, Authorization, Claim, CreatedOnce, Delivery, Edit, HeldBack, KeyedCreation, ReconciledOutcome,
-    SwitchOutcome, TermsEdit, Write,
+    self as store, Authorization, Claim, CreatedOnce, Edit, FileToAuthorize, HeldBack, KeyedCreation,
+    ReconciledOutcome, SwitchOutcome, TermsEdit, Write,
 };
 use waybill_tests::proxy::{Fault, Moment};
 use waybill_tests::{Attempt, Proxy, SeededDatabase};
@@ -54,8 +54,9 @@ async fn rpl_08_an_earlier_replacement_that_built_nothing_is_not_what_a_name_dif
     // Its row lies behind the others now.
     actors.touch(original.job).await?;
     let right = delivery(&actors, second).await?;
-    let wrong = Delivery { last_part: "other.csv".to_owned(), ..right.clone() };
-    let wrong = Delivery { expected: FileFacts { name: "other.csv".to_owned(), ..right.expected.clone() }, ..wrong };
+    let wrong = FileToAuthorize { last_part: "other.csv".to_owned(), ..right.clone() };
+    let wrong =
+        FileToAuthorize { expected: FileFacts { name: "other.csv".to_owned(), ..right.expected.clone() }, ..wrong };
     let answer = store::authorize_delivery(&actors.worker, wrong, None).await?;
     let name = Some(right.expected.name);
     assert_eq!(answer, Authorization::DiffersFromEarlier { destination: actors.destination, name });

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use sqlx::Executor as _;
 use waybill_rules::job::status::{FailureReason, Role, Status};
 use waybill_store::{
-    self as store, Cancellation, CorrectedOutcome, Correction, Decision, DeliveryOutcome, TakeOverKind, Write,
+    self as store, Cancellation, CorrectedOutcome, Correction, DeliveryOutcome, OutcomeDecision, TakeOverKind, Write,
 };
 use waybill_tests::proxy::{Fault, Moment, Rewrite};
 use waybill_tests::{Proxy, SeededDatabase};
@@ -69,7 +69,7 @@ async fn lst_01_only_the_callers_own_correction_settles_its_lost_answer() -> any
 
     // Of the same job and by the same person, in other words.
     let Correction { decision, .. } = actors.correction(one, TO_FAILED);
-    let decision = Decision::new(decision.by(), "something else", "ticket 2")?;
+    let decision = OutcomeDecision::new(decision.by(), "something else", "ticket 2")?;
     let struck = line.at("correct", Fault::cut(Moment::After));
     let answer = store::correct(&corrector, Correction { decision, ..actors.correction(one, TO_FAILED) }).await;
     assert!(struck.has_happened() && !matches!(answer, Ok(Ok(()))), "{answer:?}");

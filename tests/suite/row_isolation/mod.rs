@@ -23,7 +23,7 @@ use uuid::Uuid;
 use waybill_rules::job::facts::{FileFacts, Sha256};
 use waybill_rules::job::status::Role;
 use waybill_store::take_over::{self, Resolution};
-use waybill_store::{self as store, Authorization, Cancellation, Creation, Delivery, DeliveryOutcome, NewJob};
+use waybill_store::{self as store, Authorization, Cancellation, Creation, DeliveryOutcome, FileToAuthorize, NewJob};
 use waybill_tests::{Attempt, SeededDatabase};
 
 use crate::recovery::actors::{Actors, NOT_DELIVERED, resolving};
@@ -116,10 +116,10 @@ async fn cancel(actors: &Actors, tenant: Uuid, job: Uuid) -> anyhow::Result<()> 
 }
 
 /// A name by the delivery key, so that a replacement has its original's, below a folder of the tenant.
-pub async fn delivery(actors: &Actors, of: Attempt) -> anyhow::Result<Delivery> {
+pub async fn delivery(actors: &Actors, of: Attempt) -> anyhow::Result<FileToAuthorize> {
     let job = store::find_job(&actors.worker, of.job).await?.context("the job")?;
     let name = format!("contacts-{}.csv", job.delivery_key);
-    Ok(Delivery {
+    Ok(FileToAuthorize {
         expected: FileFacts { name: name.clone(), bytes: 1_234, sha256: Sha256([7; 32]) },
         directory: format!("/{}", job.tenant),
         last_part: name,

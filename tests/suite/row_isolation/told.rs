@@ -5,15 +5,15 @@ use std::time::Duration;
 use anyhow::Context;
 use uuid::Uuid;
 use waybill_rules::job::facts::FileFacts;
-use waybill_store::{self as store, Authorization, Delivery, NewReplacement};
+use waybill_store::{self as store, Authorization, FileToAuthorize, NewReplacement};
 use waybill_tests::Attempt;
 
 use super::{Stage, another_tenant, bring, delivery, go_on};
 use crate::recovery::actors::Actors;
 
-fn named(of: Attempt, delivery: Delivery, endpoint: &str, directory: &str, name: &str) -> Delivery {
-    let Delivery { expected, reused, .. } = delivery;
-    Delivery {
+fn named(of: Attempt, delivery: FileToAuthorize, endpoint: &str, directory: &str, name: &str) -> FileToAuthorize {
+    let FileToAuthorize { expected, reused, .. } = delivery;
+    FileToAuthorize {
         job: of.job,
         attempt: of.attempt,
         reused,
@@ -83,8 +83,9 @@ async fn rpl_08_the_earlier_attempt_that_differs_is_told_among_strangers() -> an
         replaced(&actors, actors.tenant, actors.destination, key).await?;
     }
     let [_, replacement] = replaced(&actors, actors.tenant, actors.destination, "spring").await?;
-    let wrong = Delivery { last_part: "other.csv".to_owned(), ..delivery(&actors, replacement).await? };
-    let wrong = Delivery { expected: FileFacts { name: "other.csv".to_owned(), ..wrong.expected.clone() }, ..wrong };
+    let wrong = FileToAuthorize { last_part: "other.csv".to_owned(), ..delivery(&actors, replacement).await? };
+    let wrong =
+        FileToAuthorize { expected: FileFacts { name: "other.csv".to_owned(), ..wrong.expected.clone() }, ..wrong };
     let told = Some("contacts-spring.csv".to_owned());
     let answer = store::authorize_delivery(&actors.worker, wrong, None).await?;
     assert_eq!(answer, Authorization::DiffersFromEarlier { destination: actors.destination, name: told });

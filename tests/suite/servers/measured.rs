@@ -99,7 +99,7 @@ struct Tried {
 
 async fn tried(host: &InProcessHost, files: &Files<'_>) -> anyhow::Result<Tried> {
     let destination = host.bundle.destinations.first().ok_or_else(|| anyhow::anyhow!("no destination"))?;
-    let session = Session::connect(&destination.endpoint, &SessionLimits::default()).await?;
+    let session = Session::connect(&destination.account().to_endpoint().0, &SessionLimits::default()).await?;
     let facts = session.server().clone();
     let manifest = &host.bundle.manifest;
     let scratch = ScratchNames::mint(&manifest.names.temporary, "check.csv")?;

@@ -22,21 +22,25 @@ async fn del_06_openssh_is_measured_and_delivered_to() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn del_06_proftpd_is_measured_and_delivered_to() -> anyhow::Result<()> {
     measure_product(PROFTPD, Product::ProFtpd).await
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn del_06_asyncssh_is_measured_and_delivered_to() -> anyhow::Result<()> {
     measure_product(ASYNCSSH, Product::AsyncSsh).await
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn del_06_paramikos_stub_is_measured_and_delivered_to_by_exclusive_create_only() -> anyhow::Result<()> {
     measure_product(PARAMIKO, Product::ParamikoStub).await
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn del_06_rclone_is_measured_and_never_delivered_to() -> anyhow::Result<()> {
     measure_product(RCLONE, Product::Rclone).await
 }

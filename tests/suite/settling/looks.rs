@@ -10,7 +10,7 @@ use uuid::Uuid;
 use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::facts::Found;
 use waybill_rules::job::status::{FailureReason, Role, Status};
-use waybill_store::{self as store, CorrectedOutcome, Correction, Decision, NewJob, ReconciliationByHand};
+use waybill_store::{self as store, CorrectedOutcome, Correction, NewJob, OutcomeDecision, ReconciliationByHand};
 use waybill_tests::in_process_host::DESTINATION;
 use waybill_tests::sftp_server::{Action, Event, Fault, When};
 use waybill_tests::{InProcessHost, Reach, SftpServer, wait};
@@ -112,8 +112,8 @@ async fn rec_04_a_late_acceptance_settles_an_unknown_outcome_and_contradicts_a_f
 }
 
 /// A person's decision about the job's attempt.
-fn decision() -> anyhow::Result<Decision> {
-    Ok(Decision::new("rosa", "they said so on the phone", "case 4711")?)
+fn decision() -> anyhow::Result<OutcomeDecision> {
+    Ok(OutcomeDecision::new("rosa", "they said so on the phone", "case 4711")?)
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use uuid::Uuid;
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
-use waybill_store::{self as store, Decision, NewReplacement, ReconciliationByHand};
+use waybill_store::{self as store, NewReplacement, OutcomeDecision, ReconciliationByHand};
 use waybill_tests::in_process_host::{DESTINATION, TENANT};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::wait;
@@ -57,7 +57,7 @@ pub async fn reconciled_to_completed(silent: &Silent) -> anyhow::Result<()> {
 async fn reconciled(silent: &Silent, delivered: bool) -> anyhow::Result<()> {
     let pool = silent.host.database.store(Role::Corrector).await?;
     let attempt = silent.host.job(silent.job).await?.attempt.unwrap_or_default();
-    let decision = Decision::new("rosa", "the partner has it", "call 17")?;
+    let decision = OutcomeDecision::new("rosa", "the partner has it", "call 17")?;
     let by_hand = ReconciliationByHand {
         tenant: TENANT,
         job: silent.job,
@@ -273,7 +273,9 @@ async fn moved(silent: &Silent, from: &str, to: &str) -> anyhow::Result<()> {
     anyhow::ensure!(after != before, "{before}");
     std::fs::write(&file, after)?;
     let registrar = silent.host.registrar().await?;
-    let lies = || silent.host.registry.find(DESTINATION).map(|served| served.destination.endpoint.to_string());
+    let lies = || {
+        silent.host.registry.find(DESTINATION).map(|served| served.destination.account().to_endpoint().0.to_string())
+    };
     wait::until("the destination as it is now", async || {
         registrar.run_once().await?;
         Ok(lies().is_some_and(|place| place.ends_with(to)).then_some(()))

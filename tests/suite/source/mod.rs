@@ -2,6 +2,7 @@
 
 mod faults;
 mod mysql;
+mod origins;
 mod snapshots;
 mod stream;
 mod values;

@@ -49,6 +49,7 @@ async fn source_mysql_gives_the_values_of_postgresql_from_one_snapshot() -> anyh
         ("mediumint", "-3", "-3"),
         ("bigint", "-9223372036854775808", "'-9223372036854775808'::bigint"),
         ("year", "2026", "2026"),
+        ("int(5) zerofill", "1067", "'01067'"),
         ("float", "19.99", "19.99::real"),
         ("double", "0.1e0 + 0.2e0", "0.1::float8 + 0.2::float8"),
         ("decimal(10, 2)", "-0.5", "(-0.5)::numeric(10, 2)"),

@@ -3,7 +3,7 @@ use serde_json::json;
 use uuid::Uuid;
 use waybill_rules::job::facts::{FileFacts, Sha256};
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
-use waybill_store::{self as store, Authorization, Delivery, DeliveryOutcome, NewJob, Write};
+use waybill_store::{self as store, Authorization, DeliveryOutcome, FileToAuthorize, NewJob, Write};
 use waybill_tests::seeded_database::LEASE;
 use waybill_tests::{Attempt, SeededDatabase};
 
@@ -155,9 +155,9 @@ async fn replaced(db: &SeededDatabase) -> anyhow::Result<(Attempt, Attempt)> {
 }
 
 /// What a replacement delivers: another file under its original's name.
-fn same_name(original: Attempt, replacement: Attempt) -> Delivery {
+fn same_name(original: Attempt, replacement: Attempt) -> FileToAuthorize {
     let under = SeededDatabase::delivery(original);
-    Delivery {
+    FileToAuthorize {
         job: replacement.job,
         attempt: replacement.attempt,
         expected: FileFacts { bytes: 1_235, sha256: Sha256([8; 32]), ..under.expected.clone() },
@@ -251,8 +251,8 @@ async fn rpl_08_a_replacement_keeps_its_originals_final_name() -> anyhow::Result
     Ok(())
 }
 
-fn under(delivery: Delivery, directory: &str, name: &str) -> Delivery {
-    Delivery {
+fn under(delivery: FileToAuthorize, directory: &str, name: &str) -> FileToAuthorize {
+    FileToAuthorize {
         expected: FileFacts { name: name.to_owned(), ..delivery.expected },
         directory: directory.to_owned(),
         last_part: name.to_owned(),
@@ -333,7 +333,7 @@ async fn aut_07_a_reused_name_is_handed_on_once_its_holder_is_settled() -> anyho
         Ok(Attempt { job, attempt: claimed.attempt })
     };
     let delivery =
-        |of: Attempt| Delivery { reused: true, ..under(SeededDatabase::delivery(of), "/upload", "weekly.csv") };
+        |of: Attempt| FileToAuthorize { reused: true, ..under(SeededDatabase::delivery(of), "/upload", "weekly.csv") };
 
     let first = claimed().await?;
     assert_eq!(store::authorize_delivery(&db.worker, delivery(first), None).await?, Authorization::Authorized);
@@ -352,7 +352,7 @@ async fn aut_07_a_reused_name_is_handed_on_once_its_holder_is_settled() -> anyho
         ),
     )
     .await?;
-    let not_reused = Delivery { reused: false, ..delivery(second) };
+    let not_reused = FileToAuthorize { reused: false, ..delivery(second) };
     assert!(
         matches!(store::authorize_delivery(&db.worker, not_reused, None).await?, Authorization::NameTaken { .. }),
         "the attempt's own contract does not reuse names"

@@ -52,19 +52,16 @@ async fn ops_01_migrating_twice_and_at_once_does_it_once_and_tells_what_was_done
 }
 
 /// The last migration of the latest release. `docs/development.md` says when to raise it.
-const RELEASED_SCHEMA: i64 = 39;
-/// Programs that were built before this migration run only on their own schema.
-const FIRST_WITH_COMPATIBILITY: i64 = 80;
+const RELEASED_SCHEMA: i64 = 83;
 
 #[tokio::test]
 async fn each_migration_since_the_latest_release_admits_its_hosts() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let refusing: Vec<i64> = sqlx::query_scalar(
         "SELECT version FROM _sqlx_migrations LEFT JOIN migration_compatibility USING (version)
-         WHERE $1 >= $2 AND version > $1 AND (oldest_schema IS NULL OR oldest_schema > $1)",
+         WHERE version > $1 AND (oldest_schema IS NULL OR oldest_schema > $1)",
     )
     .bind(RELEASED_SCHEMA)
-    .bind(FIRST_WITH_COMPATIBILITY)
     .fetch_all(&mut db.login(Role::Reader).await?)
     .await?;
     assert!(refusing.is_empty(), "see \"Write a migration\" in docs/development.md: {refusing:?}");

@@ -96,6 +96,7 @@ impl Operation for CreateToken {
             by: &context.caller.name,
             lasts,
             proves_name: true,
+            obtained_with: context.caller.token,
         };
         Ok(secret::issue(&context.pool, &new).await?)
     }
@@ -196,8 +197,15 @@ impl Operation for CreateSignInLink {
             OperationError::conflict("NoConsole", Message::new(text))
         })?;
         let caller = &context.caller;
-        let (path, expires_at) =
-            secret::issue_link(&context.pool, &caller.name, caller.is_identified, &caller.grants, &caller.name).await?;
+        let (path, expires_at) = secret::issue_link(
+            &context.pool,
+            &caller.name,
+            caller.is_identified,
+            &caller.grants,
+            &caller.name,
+            caller.token,
+        )
+        .await?;
         Ok(SignInLink { console, path, expires_at })
     }
 }

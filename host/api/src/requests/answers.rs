@@ -4,10 +4,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_operations::answers::{self, AnswerDetails, AnswersOfJob, TieRequest};
+use waybill_operations::words::counted;
 use waybill_operations::{OperationError, destinations};
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
-use waybill_store::answers::read::{self, Answer, RowVerdict};
+use waybill_store::answers::read::{self, FetchedAnswer, RowVerdict};
 
 use super::fields::{Done, Limit, Page, Words};
 use super::kept_files::{DownloadKeptFile, PreviewKeptFile};
@@ -82,7 +83,7 @@ pub struct ListAnswers {
 }
 
 impl Operation for ListAnswers {
-    type Answer = Page<Answer>;
+    type Answer = Page<FetchedAnswer>;
     const ROUTE: Route = reading("answer.list", "/answers");
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
@@ -175,6 +176,9 @@ impl Operation for TieAnswer {
 pub struct DismissAnswer {
     /// The answer's id, or the beginning of that.
     pub answer: String,
+    /// Also dismiss all earlier answers of its destination.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub and_earlier: bool,
     pub reason: Words,
 }
 
@@ -183,12 +187,22 @@ impl Operation for DismissAnswer {
     const ROUTE: Route = Route::post("answer.dismiss", "/answers/{answer}/dismissals", AccessRole::Operator);
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let (answer, was_open) =
-            answers::dismiss(&context.pool, context.tenant, &self.answer, &context.caller.name, &self.reason.0).await?;
-        let (outcome, sentence) = if was_open {
-            ("Dismissed", "It no longer needs a person. What is not tied counts for no job.")
-        } else {
-            ("NothingToDismiss", "It does not need a person.")
+        let (answer, dismissed) = answers::dismiss(
+            &context.pool,
+            context.tenant,
+            &self.answer,
+            self.and_earlier,
+            &context.caller.name,
+            &self.reason.0,
+        )
+        .await?;
+        let (outcome, sentence) = match dismissed {
+            0 => ("NothingToDismiss", "It does not need a person.".to_owned()),
+            _ if self.and_earlier => (
+                "Dismissed",
+                format!("Dismissed {}. What is not tied counts for no job.", counted(dismissed, "answer")),
+            ),
+            _ => ("Dismissed", "It no longer needs a person. What is not tied counts for no job.".to_owned()),
         };
         Ok(Done::new(outcome, sentence, DecidedAnswer { answer }))
     }

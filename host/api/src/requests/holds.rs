@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use waybill_operations::{Action, JobRef, Message, OperationError, jobs};
 use waybill_rules::access::AccessRole;
+use waybill_store::rows::decisions::RowsDecision;
 use waybill_store::{self as store};
 
 use super::fields::{Done, Words};
@@ -38,11 +39,56 @@ impl Operation for ApproveJob {
         let request = jobs::ApprovalRequest {
             by: context.by(),
             is_identified: context.caller.is_identified,
+            token: context.caller.token,
             is_approver: context.has_role(AccessRole::Approver),
             is_operator: context.has_role(AccessRole::Operator),
             checksum: self.checksum,
         };
         Ok(Done::new("Approved", Box::pin(jobs::approve(&context.pool, job, &request)).await?, job))
+    }
+}
+
+/// Give a delivery up, so that nothing of it leaves or blocks.
+///
+/// It cancels what is open, closes the problem and lets later jobs pass. An approver can use it to refuse a file that awaits an
+/// approval, whose rows are then held.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GiveUpJob {
+    /// The job's delivery key, its id, or the beginning of that.
+    pub job: String,
+    /// What becomes of its rows. It is needed where each row is sent once, or when it changes.
+    pub rows: Option<RowsDecision>,
+    pub reason: Words,
+    /// Only say what would happen.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+impl Operation for GiveUpJob {
+    type Answer = Done<jobs::GivenUp>;
+    const ROUTE: Route = Route {
+        other_role: Some(AccessRole::Approver),
+        ..Route::post("job.give_up", "/jobs/{job}/give-up", AccessRole::Operator)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let cancel = jobs::CancelRequest {
+            id: uuid::Uuid::new_v4(),
+            by: context.by(),
+            reason: Some(self.reason.0),
+            origin: context.caller.origin.clone(),
+            logged_as: context.caller.request_id.clone(),
+        };
+        let request = jobs::GiveUpRequest {
+            rows: self.rows,
+            dry_run: self.dry_run,
+            is_operator: context.has_role(AccessRole::Operator),
+            cancel,
+        };
+        let (given_up, sentence) =
+            Box::pin(jobs::give_up(&context.pool, context.job(&self.job).await?, &request)).await?;
+        Ok(Done::new(if self.dry_run { "DryRun" } else { "GivenUp" }, sentence, given_up))
     }
 }
 
@@ -68,23 +114,17 @@ impl Operation for ReleaseTurn {
             let text = "Only a key that has ended without a delivery, and holds up later jobs, can be released.";
             return Err(OperationError::conflict("NotBlocking", Message::new(text).see(Action::Explain(job))));
         }
-        let number = match release.serial {
-            None => String::new(),
-            Some(serial) if release.given_back && release.has_periods => {
-                format!(" Its number, {serial}, goes to the next job, unless the counter starts again before that.")
-            }
-            Some(serial) if release.given_back => format!(" The next job gets its number, {serial}."),
-            Some(serial) => format!(
-                " The number {serial} is not used again, because the partner may have a file with that number or a later one. Tell them that it may be missing."
-            ),
-        };
+        let number = jobs::serial_after(&release);
         Ok(Done::new("Released", format!("Later jobs go on, and this one can no longer be replaced.{number}"), job))
     }
 }
 
-/// Resolves the job, and refuses one that is held back after a restore.
+/// Resolves the job, and refuses one that is held back after a restore or whose rows need a decision.
 async fn released(context: &Context, typed: &str) -> Result<JobRef> {
     let job = jobs::find(&context.pool, context.job(typed).await?).await?;
     jobs::require_released(&context.pool, &job).await?;
+    if let Some(why) = jobs::undecided_rows(&context.pool, &job).await? {
+        return Err(OperationError::conflict("RowsOwed", why));
+    }
     Ok(JobRef::from(&job))
 }

@@ -69,7 +69,7 @@ impl Operation for Diagnose {
     const ROUTE: Route = Route { scope: Scope::Installation, ..Route::get("installation.doctor", "/doctor") };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let checks = Examination::read(&context.pool).await?.diagnoses();
+        let checks = Examination::read(&context.pool).await?.report();
         Ok(Diagnoses { healthy: checks.iter().all(|check| !check.serious || check.findings.is_empty()), checks })
     }
 }

@@ -184,7 +184,7 @@ impl Operation for JobEvents {
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let job = context.job(&self.job).await?;
         let record = jobs::record(&context.pool, job).await?;
-        let (status, wait) = (record.job.status, jobs::wait_of(&context.pool, &record.job).await?);
+        let (status, wait) = (record.job.status, record.wait().cloned());
         let looks_have_ended = record.later_looks().is_some_and(|looks| looks.next == store::ComingLook::Never);
         let needs_a_person = record.waits_for_a_person()
             || record.held

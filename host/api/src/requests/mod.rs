@@ -17,6 +17,7 @@ pub mod notifications;
 pub mod outbox;
 pub mod overview;
 pub mod owed;
+pub mod owed_rows;
 pub mod partners;
 pub mod periods;
 pub mod replacements;

@@ -61,7 +61,13 @@ impl Operation for TestChannel {
         for _ in 0..POLLS {
             tokio::time::sleep(BETWEEN_POLLS).await;
             let progress = incidents::progress(&context.pool, message).await?;
-            if progress.is_sent {
+            if progress.is_sent && !progress.refused_recipients.is_empty() {
+                let refused = progress.refused_recipients.join(", ");
+                let text = format!(
+                    "The server of {name} refused the test message for {refused}, and accepted it for the others."
+                );
+                return Err(OperationError::conflict("NotSent", Message::new(text)));
+            } else if progress.is_sent {
                 return Ok(Done::new(
                     "Sent",
                     format!("The server of {name} accepted the test message."),

@@ -24,6 +24,9 @@ pub struct ResendJob {
     pub name: Option<String>,
     /// The name of the one file of a set that is sent again.
     pub file: Option<String>,
+    /// Send it although the partner has accepted a part of the first copy, and may process those rows twice.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub anyway: bool,
 }
 
 impl Operation for ResendJob {
@@ -32,8 +35,8 @@ impl Operation for ResendJob {
         Route { status: 201, ..Route::post("job.resend", "/jobs/{job}/resends", AccessRole::Replacer) };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let Self { job, reason, name, file } = self;
-        let request = jobs::ResendRequest { by: context.by(), reason: reason.0, name, file };
+        let Self { job, reason, name, file, anyway } = self;
+        let request = jobs::ResendRequest { by: context.by(), reason: reason.0, name, file, anyway };
         let (created, sentence) = Box::pin(jobs::resend(&context.pool, context.job(&job).await?, request)).await?;
         Ok(Done::new("Created", sentence, created))
     }

@@ -19,10 +19,25 @@ use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
 
 /// A file of keys grows when it is written as JSON or as a form.
-const MOST_BODY_BYTES: usize = 2 * MOST_KEY_BYTES;
+pub(super) const MOST_BODY_BYTES: usize = 2 * MOST_KEY_BYTES;
 /// A worker must have answered before the host that relays the request gives up.
-const SKIP_ON_HOST_WITHIN: Duration = Duration::from_secs(100);
-const SKIP_AT_DATABASE_WITHIN: Duration = Duration::from_mins(30);
+const ON_HOST_WITHIN: Duration = Duration::from_secs(100);
+const AT_DATABASE_WITHIN: Duration = Duration::from_mins(30);
+
+pub(super) const fn time_for_query(context: &Context) -> Duration {
+    if context.registry.is_some() { ON_HOST_WITHIN } else { AT_DATABASE_WITHIN }
+}
+
+/// The destination as this worker serves it, or else as the partners directory has it.
+pub(super) async fn with_queries(context: &Context, typed: &str) -> Result<waybill_plugin::Destination> {
+    if let Some(served) = context.served(typed) {
+        return Ok(waybill_plugin::Destination::clone(&served.destination));
+    }
+    let bundles = context.bundles().await?;
+    Ok(waybill_plugin::Destination::clone(
+        partners::find(&context.pool, &bundles, Some(&[context.tenant]), typed).await?.1,
+    ))
+}
 
 /// Find out which file carried a row, and when.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -106,6 +121,12 @@ pub struct SkipRows {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub key_digests: Option<HashSet<Uuid>>,
+    /// State that every row which the query returns has left. While jobs wait for the record, this or `key_file` is needed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all: bool,
+    /// Record the named keys although neither the query nor the record has any of them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub anyway: bool,
     pub reason: Words,
     /// Only count the rows.
     #[serde(default)]
@@ -134,16 +155,11 @@ impl Operation for SkipRows {
             scope: self.scope,
             only: self.key_digests,
             decision: (!self.dry_run).then(|| (context.by(), self.reason.0)),
-            within: if context.registry.is_some() { SKIP_ON_HOST_WITHIN } else { SKIP_AT_DATABASE_WITHIN },
+            within: time_for_query(context),
+            all: self.all,
+            anyway: self.anyway,
         };
-        let skipped = if let Some(served) = context.served(&self.destination) {
-            rows::skip(&context.pool, &served.destination, request).await?
-        } else {
-            let bundles = context.bundles().await?;
-            let (_, found) =
-                partners::find(&context.pool, &bundles, Some(&[context.tenant]), &self.destination).await?;
-            rows::skip(&context.pool, found, request).await?
-        };
+        let skipped = rows::skip(&context.pool, &with_queries(context, &self.destination).await?, request).await?;
         Ok(Done::new(if self.dry_run { "DryRun" } else { "Skipped" }, skipped.in_words(), skipped))
     }
 }
@@ -170,6 +186,9 @@ pub struct ReleaseRows {
     /// With `job`: release only the rows that the partner has refused, in that file or in all files of its set.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub refused: bool,
+    /// Release all rows of a file that is refused in part, because the partner confirms that they have taken none.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub anyway: bool,
     pub reason: Words,
     /// Only count the rows.
     #[serde(default)]
@@ -201,6 +220,7 @@ impl Operation for ReleaseRows {
             key_file: self.key_file.as_deref(),
             job: job.map(|job| job.id),
             only_refused: self.refused,
+            anyway: self.anyway,
             decision: (!self.dry_run).then(|| (context.by(), self.reason.0)),
         };
         let released = rows::release(&context.pool, request).await?;
@@ -208,15 +228,29 @@ impl Operation for ReleaseRows {
     }
 }
 
-/// State that a destination's record lacks no row that has left.
+/// State that a destination's record lacks no row that has left, or answer its question.
 ///
-/// Its jobs wait for this after a restore, and when it gets a new `row_key` after it has sent files.
+/// Its jobs wait for this after a restore, and when it gets a new `row_key` after it has sent files. They wait for an `answer`
+/// when the receiver, the source or the key's type has changed. A request without one is refused with the question.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ConfirmRows {
     /// The destination's name or id.
     pub destination: String,
     pub reason: Words,
+    /// `yes` always means that the rows which have left before still count as sent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub answer: Option<YesOrNo>,
+    /// Confirm although the record lacks the rows of a delivery that is known to have arrived.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub anyway: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum YesOrNo {
+    Yes,
+    No,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -231,13 +265,15 @@ impl Operation for ConfirmRows {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
-        let (outcome, sentence) = if rows::confirm(&context.pool, context.tenant, destination).await? {
-            (
-                "Confirmed",
-                "Jobs no longer wait for the record of rows. Every row that it lacks leaves with the next file, if the query returns it.",
-            )
-        } else {
-            ("NotWaiting", "No job was waiting for the record of rows to be confirmed.")
+        let request = rows::ConfirmRequest {
+            is_yes: self.answer.map(|answer| answer == YesOrNo::Yes),
+            anyway: self.anyway,
+            by: context.by(),
+            reason: self.reason.0,
+        };
+        let (outcome, sentence) = match rows::confirm(&context.pool, context.tenant, destination, &request).await? {
+            Some(sentence) => ("Confirmed", sentence),
+            None => ("NotWaiting", "No job was waiting for the record of rows to be confirmed.".to_owned()),
         };
         Ok(Done::new(outcome, sentence, ConfirmedRows { destination }))
     }

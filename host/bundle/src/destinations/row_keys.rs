@@ -5,9 +5,9 @@ use std::num::NonZeroU32;
 
 use waybill_rules::keeping::KeepingRules;
 use waybill_rules::policy::DestinationRules;
-use waybill_rules::rows::{DELIVERED_UNTIL, KeyedQuery, RowRules};
+use waybill_rules::rows::{DELIVERED_UNTIL, KeyedQuery, RowRules, SendRule};
 
-use crate::destinations::written::{Position, WrittenDestination, WrittenQuery};
+use crate::destinations::written::{BadRows, Position, WrittenDestination, WrittenQuery};
 use crate::document::DocumentError;
 use crate::manifest::Manifest;
 
@@ -21,6 +21,7 @@ pub(super) fn read(
     let mut rows = RowRules::default();
     for (name, query) in &written.queries {
         let fault = |(key, what): (&str, &str)| at.fault(&["queries", name, key], format!("query {name:?}: {what}"));
+        check_options(query, written.queries.len()).map_err(fault)?;
         rows.queries.extend(keyed(query).map_err(fault)?.map(|keyed| (name.clone(), keyed)));
     }
     if let Some(text) = &written.rules.keep_rows {
@@ -30,6 +31,11 @@ pub(super) fn read(
         }
         let wrong = "`keep_rows` must be a duration of up to ten years, such as \"400d\"; to keep the record for ever, leave it out";
         rows.keep_seconds = Some(KeepingRules::seconds_of(text).map_err(|_| fault(wrong))?);
+    }
+    if let Some(text) = &written.rules.balance {
+        let wrong = "`balance` says how far back the daily balance looks, and must be a duration of up to ten years, such as \"90d\"";
+        rows.balance_seconds =
+            Some(KeepingRules::seconds_of(text).map_err(|_| at.fault(&["rules", "balance"], wrong))?);
     }
     if rows.queries.is_empty() {
         return Ok(rows);
@@ -80,8 +86,44 @@ fn keyed(query: &WrittenQuery) -> Result<Option<KeyedQuery>, (&'static str, &'st
             if columns.is_empty() || different.len() < columns.len() {
                 return Err(("row_key", "`row_key` must name one or more different columns, such as [\"id\"]"));
             }
-            Ok(Some(KeyedQuery { row_key: columns.clone(), send }))
+            Ok(Some(KeyedQuery {
+                row_key: columns.clone(),
+                send,
+                max_rows: query.max_rows,
+                holds_bad_rows: query.bad_rows == Some(BadRows::Hold),
+                amount: query.amount.clone(),
+                currency: query.currency.clone(),
+            }))
         }
+    }
+}
+
+/// Checks the keys that only a query with a `row_key` can have. `queries` is how many the destination has.
+fn check_options(query: &WrittenQuery, queries: usize) -> Result<(), (&'static str, &'static str)> {
+    let leaving_out = [("max_rows", query.max_rows.is_some()), ("bad_rows", query.bad_rows == Some(BadRows::Hold))];
+    if let Some((key, _)) = leaving_out.into_iter().find(|(_, is_set)| *is_set) {
+        if query.send.is_none_or(|send| send == SendRule::All) {
+            return Err((
+                key,
+                "rows can be left for a later file only with a `row_key`, and `send = \"once\"` or \"changes\"",
+            ));
+        }
+        if queries > 1 {
+            return Err((
+                key,
+                "the destination has several queries, and leaving out rows of one could tear them from their rows in another; remove this key, or join the queries into one",
+            ));
+        }
+    }
+    if query.max_rows.is_some_and(|most| !(1..=1_000_000_000).contains(&most)) {
+        return Err(("max_rows", "`max_rows` must be between 1 and 1000000000"));
+    }
+    match (&query.amount, &query.currency, &query.row_key) {
+        (Some(_), _, None) => {
+            Err(("amount", "`amount` needs a `row_key`, because amounts are recorded with their rows"))
+        }
+        (None, Some(_), _) => Err(("currency", "`currency` needs the column to sum, such as `amount = \"total\"`")),
+        _ => Ok(()),
     }
 }
 

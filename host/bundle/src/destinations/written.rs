@@ -63,6 +63,10 @@ pub(crate) struct WrittenQuery {
     pub all_rows: bool,
     pub row_key: Option<Vec<String>>,
     pub send: Option<SendRule>,
+    pub max_rows: Option<u32>,
+    pub bad_rows: Option<BadRows>,
+    pub amount: Option<String>,
+    pub currency: Option<String>,
     /// `false` states that nothing in its result counts or sums rows that another query withholds.
     pub counts_withheld_rows: Option<bool>,
     pub url: Option<String>,
@@ -70,6 +74,13 @@ pub(crate) struct WrittenQuery {
     pub url_env: Option<String>,
     /// The kind of database behind `url_file` or `url_env`.
     pub dialect: Option<Dialect>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum BadRows {
+    Fail,
+    Hold,
 }
 
 impl WrittenQuery {

@@ -14,6 +14,7 @@ use waybill_rules::zone::Zone;
 /// flattened structs, because serde would then accept unknown keys.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is one setting")]
 pub(crate) struct WrittenRules {
     window: Vec<Window>,
     rate: Option<Rate>,
@@ -27,8 +28,10 @@ pub(crate) struct WrittenRules {
     keep_files: Option<String>,
     keep_clear_text: bool,
     approval: bool,
+    independent_approver: bool,
     same_content: SameContent,
     pub keep_rows: Option<String>,
+    pub balance: Option<String>,
     // These two belong elsewhere, and are read only so that the message can say where.
     time_zone: Option<Zone>,
     schedules: Vec<Schedule>,
@@ -82,8 +85,12 @@ impl WrittenRules {
                 .map_err(|why| ("keep_files", why))?,
             keep_clear_text: self.keep_clear_text,
             approval: self.approval,
+            independent_approver: self.independent_approver,
             same_content_waits: self.same_content == SameContent::Wait,
         };
+        if rules.independent_approver && !rules.approval {
+            return Err(("independent_approver", "`independent_approver` needs `approval = true`".to_owned()));
+        }
         if rules.keep_clear_text && !rules.stores_every_file() {
             return Err((
                 "keep_clear_text",

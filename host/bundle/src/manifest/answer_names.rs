@@ -8,7 +8,7 @@ use crate::document::{Document, DocumentError};
 impl Manifest {
     /// What `[answers]` says, if the bundle has a reader.
     pub fn answers(&self) -> Option<&AnswerTerms> {
-        self.destination.answers.as_deref()
+        self.answers.as_deref()
     }
 
     pub(super) fn check_answer_names(&self, document: &Document<'_>) -> Result<(), DocumentError> {

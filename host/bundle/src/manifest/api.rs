@@ -11,7 +11,7 @@ const TERMS: [&str; 7] = ["agreement", "any_names", "settle_seconds", "empty", "
 impl Manifest {
     /// The routes of the partner's API, if files go to one.
     pub fn api(&self) -> Option<&ApiTerms> {
-        self.destination.api.as_deref()
+        self.api.as_deref()
     }
 
     pub(super) fn check_api(&self, document: &Document<'_>) -> Result<(), DocumentError> {

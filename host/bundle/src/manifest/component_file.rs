@@ -5,7 +5,6 @@ pub(crate) mod member;
 
 use serde::{Deserialize, Serialize};
 use waybill_builtins::Builtin;
-use waybill_rules::api::ApiTerms;
 use waybill_rules::job::facts::Sha256;
 
 use crate::document::{Document, DocumentError};
@@ -20,21 +19,20 @@ pub struct ComponentFile {
     pub file: String,
     /// Pins the file's bytes.
     pub sha256: Option<Sha256>,
-    /// Only the manifest's builder has any. They are kept here because the fields of `Manifest` are released.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) members: Vec<member::Member>,
-    /// Only the manifest's destination plugin may have them, for the same reason.
-    #[serde(skip)]
-    pub(crate) answers: Option<Box<answers::AnswerTerms>>,
-    /// Only the manifest's destination plugin may have routes, for the same reason.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) api: Option<Box<ApiTerms>>,
     /// A built-in reader may have the name of a built-in builder.
     #[serde(skip)]
     pub(crate) is_reader: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) merges_rows: bool,
 }
 
 impl ComponentFile {
+    /// True of a builder that makes one row of several, and so reports fewer than it gets.
+    #[doc(hidden)]
+    pub const fn merges_rows(&self) -> bool {
+        self.merges_rows
+    }
+
     pub fn builtin(&self) -> Option<&'static Builtin> {
         let name = self.file.strip_prefix(BUILTIN)?;
         if self.is_reader { waybill_builtins::find_reader(name) } else { waybill_builtins::find(name) }
@@ -56,14 +54,16 @@ pub(crate) struct WrittenBuilder {
     file: Option<String>,
     sha256: Option<Sha256>,
     reads_all: Option<bool>,
+    #[serde(default)]
+    merges_rows: bool,
 }
 
 impl WrittenBuilder {
     /// Returns the component and the value of `reads_all`. `table` is the path of its table.
     pub fn check(self, table: &[&str], document: &Document<'_>) -> Result<(ComponentFile, bool), DocumentError> {
-        let Self { builtin, file, sha256, reads_all } = self;
+        let Self { builtin, file, sha256, reads_all, merges_rows } = self;
         let component = WrittenComponent { builtin, file, sha256 }.check(World::Builder, table, document)?;
-        Ok((component, reads_all.unwrap_or(true)))
+        Ok((ComponentFile { merges_rows, ..component }, reads_all.unwrap_or(true)))
     }
 }
 
@@ -108,13 +108,6 @@ impl WrittenComponent {
             }
             (None, Some(file)) => file,
         };
-        Ok(ComponentFile {
-            file,
-            sha256: self.sha256,
-            members: Vec::new(),
-            answers: None,
-            api: None,
-            is_reader: part == World::Answers,
-        })
+        Ok(ComponentFile { file, sha256: self.sha256, merges_rows: false, is_reader: part == World::Answers })
     }
 }

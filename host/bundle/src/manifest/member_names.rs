@@ -25,7 +25,7 @@ pub fn asks_for_zip<'a>(mut settings: impl Iterator<Item = (&'a String, &'a Stri
 impl Manifest {
     /// The files of each delivery, in the order in which they leave. It is empty if a delivery is a single file.
     pub fn members(&self) -> &[Member] {
-        &self.builder.members
+        &self.members
     }
 
     /// The builders that members use. A file is there twice only if it is pinned in two ways.

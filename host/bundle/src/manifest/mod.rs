@@ -24,7 +24,7 @@ use waybill_rules::job::names::{NamePattern, Parts};
 use waybill_rules::job::portable_name;
 
 use crate::document::{Document, DocumentError};
-use crate::manifest::component_file::answers::WrittenAnswers;
+use crate::manifest::component_file::answers::{AnswerTerms, WrittenAnswers};
 use crate::manifest::component_file::member::{self, WrittenMember};
 use crate::manifest::component_file::{ComponentFile, WrittenBuilder, WrittenComponent};
 use crate::manifest::limits::{Limits, RANGES};
@@ -35,6 +35,7 @@ use crate::world::World;
 pub const FILE: &str = "partner.toml";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(remote = "Self")]
 pub struct Manifest {
     /// The partner's name, for people and logs.
     pub partner: String,
@@ -54,6 +55,31 @@ pub struct Manifest {
     pub options: BTreeMap<String, String>,
     /// SHA-256 of the file's bytes.
     pub sha256: Sha256,
+    #[serde(skip)]
+    members: Vec<member::Member>,
+    #[serde(skip)]
+    answers: Option<Box<AnswerTerms>>,
+    #[serde(skip)]
+    api: Option<Box<ApiTerms>>,
+}
+
+/// The database has the members under `builder`, and the routes under `destination`.
+impl Serialize for Manifest {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let stored = || {
+            let mut document = Self::serialize(self, serde_json::value::Serializer)?;
+            let members = (!self.members.is_empty()).then(|| serde_json::to_value(&self.members));
+            for (table, key, value) in
+                [("builder", "members", members), ("destination", "api", self.api.as_ref().map(serde_json::to_value))]
+            {
+                if let (Some(serde_json::Value::Object(table)), Some(value)) = (document.get_mut(table), value) {
+                    table.insert(key.to_owned(), value?);
+                }
+            }
+            serde_json::Result::Ok(document)
+        };
+        stored().map_err(serde::ser::Error::custom)?.serialize(serializer)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
@@ -120,6 +146,13 @@ fn default_temporary() -> NamePattern {
 }
 
 impl Manifest {
+    /// True if a builder makes one row of several, so that a file's rows cannot be counted against the query's.
+    #[doc(hidden)]
+    pub fn merges_rows(&self) -> bool {
+        self.builder.merges_rows()
+            || self.members().iter().filter_map(|member| member.data()).any(|data| data.builder.merges_rows())
+    }
+
     pub fn parse(text: &str) -> Result<Self, DocumentError> {
         let document = Document::parse(FILE, text, true)?;
         for (path, what) in ONE_TABLE {
@@ -135,14 +168,16 @@ impl Manifest {
         if let Some(first) = members.iter().find_map(|one| one.data()).filter(|_| !document.has(&["builder"])) {
             builder = first.builder.clone();
         }
-        let mut destination = written.destination.check(World::Destination, &["destination"], &document)?;
-        destination.answers = written.answers.map(|answers| answers.check(&document)).transpose()?.map(Box::new);
-        destination.api = written.api.map(Box::new);
+        let destination = written.destination.check(World::Destination, &["destination"], &document)?;
+        let answers = written.answers.map(|answers| answers.check(&document)).transpose()?.map(Box::new);
         let mut manifest = Self {
             partner: written.partner,
             revision: written.revision,
             part: written.part,
-            builder: ComponentFile { members, ..builder },
+            builder,
+            members,
+            answers,
+            api: written.api.map(Box::new),
             reads_all,
             destination,
             contract: written.contract,

@@ -18,7 +18,7 @@ pub fn parse_with_files(directory: &Path, text: &str) -> Result<(Manifest, Vec<S
     let plain = text.replace("\r\n", "\n");
     let (mut manifest, mut contents) = (Manifest::parse(&plain)?, String::new());
     for OptionFile { member, option, file } in named(&plain) {
-        let own = member.and_then(|index| manifest.builder.members.get_mut(index));
+        let own = member.and_then(|index| manifest.members.get_mut(index));
         let options = own.map_or(&mut manifest.options, |member| &mut member.options);
         let content = if options.contains_key(&option) {
             Err(format!("is for `{option}`, which is under [options] too; keep one"))
@@ -38,7 +38,7 @@ pub fn parse_with_files(directory: &Path, text: &str) -> Result<(Manifest, Vec<S
             }
         }
     }
-    if let Some(answers) = &mut manifest.destination.answers
+    if let Some(answers) = &mut manifest.answers
         && let Some(file) = &answers.signed_by
     {
         match read(directory, file) {

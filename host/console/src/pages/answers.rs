@@ -12,12 +12,12 @@ use waybill_operations::answers::{AnswerDetails, part_in_words, result_of_part, 
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::words::counted;
-use waybill_store::answers::read::{Answer, AnswerPart, AnswerState, RowVerdict};
+use waybill_store::answers::read::{AnswerPart, AnswerState, FetchedAnswer, RowVerdict};
 
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
 use crate::widgets::card;
-use crate::widgets::form::Form;
+use crate::widgets::form::{Form, check};
 use crate::widgets::table::{Cell, Table, pager, pages};
 use crate::widgets::text::{prose, time};
 
@@ -48,8 +48,8 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
     Ok(Page::new("Answers", body).with(table).live(5))
 }
 
-fn table(visit: &Visit<'_>, answers: &[Answer]) -> Table {
-    let row = |one: &Answer| {
+fn table(visit: &Visit<'_>, answers: &[FetchedAnswer]) -> Table {
+    let row = |one: &FetchedAnswer| {
         let state = state_in_words(one);
         [
             Cell::recent(visit, one.fetched_at),
@@ -79,7 +79,8 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     };
     let dismiss = Form::new::<DismissAnswer>("Dismiss", json!({ "answer": answer.answer }))
         .means("It then no longer needs a person. What is not tied counts for no job.")
-        .reason();
+        .reason()
+        .with(check("and_earlier", "Also dismiss all earlier answers of this partner"));
     let checksums = [
         ("SHA-256", &answer.sha256),
         ("Reader", &answer.reader),

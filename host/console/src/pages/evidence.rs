@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use waybill_api::requests::job_reads::{JobHistory, RecordedEvent};
 use waybill_rules::job::evidence::{Answer, Evidence};
+use waybill_rules::job::evidence_codes;
 use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::zone::Zone;
 
@@ -13,7 +14,7 @@ pub(super) fn section(visit: &Visit<'_>, history: &JobHistory, zone: Option<&Zon
     let Some(authorized) = history.events.iter().find(|event| event.kind == "DeliveryAuthorized") else {
         return html! { p.empty { "The record has no authorized delivery, so there is nothing to compare." } };
     };
-    let read = |event: &RecordedEvent| serde_json::from_value::<Evidence>(event.detail.clone()?).ok();
+    let read = |event: &RecordedEvent| evidence_codes::from_stored(event.detail.clone()?).ok();
     let all: Vec<_> = history.events.iter().filter_map(|event| Some((event, read(event)?))).collect();
     let baseline =
         all.iter().find_map(

@@ -50,7 +50,13 @@ impl Actions<'_> {
     /// The way out for a file that is no longer needed.
     pub fn dismissal(&self) -> Markup {
         let recommended = self.story.recommended.as_ref().and_then(|one| one.action.as_ref());
-        html! { @if self.story.dismissal.is_some() && !matches!(recommended, Some(Action::Dismiss(_))) { div.buttons { span.faint { "Is it no longer needed?" } (super::attention::dismiss(self.job.job).button(self.visit)) } } }
+        let way_out = self
+            .story
+            .way_out
+            .as_ref()
+            .filter(|action| Some(*action) != recommended)
+            .and_then(|action| form(self, action, false));
+        html! { @if let Some(form) = way_out { div.buttons { span.faint { "Is it no longer needed?" } (form.button(self.visit)) } } }
     }
 
     /// The button that sends this job's kept files again, if that is possible.
@@ -137,11 +143,14 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
         Action::Cancel(job) => Form::new::<job_changes::CancelJob>(match shown.status.as_str() { "Queued" => "Cancel the job", "Running" => "Request cancellation", _ => "Cancel the delivery" }, json!({ "job": job.id })).reason(),
         Action::Dismiss(job) => super::attention::dismiss(job.id),
         Action::Approve { job, checksum: None, .. } => Form::new::<holds::ApproveJob>("Approve", json!({ "job": job.id })).reason(),
-        Action::Approve { job, checksum: Some(ref checksum), by_second_person } => kept_files::approval(page.visit, shown, job.id, checksum, by_second_person),
+        Action::Approve { job, checksum: Some(ref checksum), by_second_person } => kept_files::approval(page.visit, shown, page.story, job.id, checksum, by_second_person),
         Action::ReleaseTurn(job) => Form::new::<holds::ReleaseTurn>("Let later jobs pass", json!({ "job": job.id })).reason(),
+        Action::GiveUp { job, has_rows } => super::rows::give_up(job.id, has_rows),
+        Action::ReleaseRows { job, destination } => super::rows::release_of_job(destination, job.id, false),
+        Action::ListOwedRows { destination, .. } => super::rows::owed(destination),
         Action::Adopt(job) => Form::new::<replacements::AdoptFile>("Adopt the file", json!({ "job": job.id })).reason(),
         Action::Resend(job) => kept_files::resend(json!({ "job": job.id }), shown.kept_files.len() > 1),
-        Action::ReleaseRefusedRows { job, destination } => super::rows::release_refused(destination, job.id),
+        Action::ReleaseRefusedRows { job, destination } => super::rows::release_of_job(destination, job.id, true),
         Action::StartNow { job, version } => Form::new::<job_changes::EditJob>("Start now", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "start_now": true })),
         Action::Edit { job, version } => Form::new::<job_changes::EditJob>("Change the job", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "scope": {} }))
             .with(parameters)
@@ -171,6 +180,6 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
             (optional("overwrite_agreement", "text", label(Input::OverwriteAgreement), "Where it is written down. Without it, nothing is overwritten."))
         }),
         Action::Show(_) | Action::Explain(_) | Action::Watch(_) | Action::Create { .. } | Action::ListJobs { .. } | Action::ListDestinations { .. }
-        | Action::CheckServer { .. } | Action::AcceptLoss => return None,
+        | Action::CheckServer { .. } | Action::AnswerQuestion { .. } | Action::AcceptLoss => return None,
     })
 }

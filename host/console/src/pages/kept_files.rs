@@ -34,7 +34,7 @@ pub(super) fn card(visit: &Visit<'_>, job: &JobSummary, resend: &Markup) -> Mark
             dl {
                 @if set.is_none() { (facts(last)) }
                 dt { "Content" } dd { (prose(visit, &last.keeping())) }
-                @if let Some((by, at)) = last.approved_by.as_ref().zip(last.approved_at) { dt { "Approved" } dd { "by " (by) ", " (time(visit, at)) } }
+                @if let Some((by, at)) = last.approver().zip(last.approved_at) { dt { "Approved" } dd { "by " (by) ", " (time(visit, at)) } }
             }
             @if last.removed_at.is_none() {
                 div.buttons {
@@ -52,6 +52,7 @@ pub(super) fn card(visit: &Visit<'_>, job: &JobSummary, resend: &Markup) -> Mark
 pub(super) fn approval(
     visit: &Visit<'_>,
     shown: &JobSummary,
+    story: &waybill_operations::explain::Story,
     job: Uuid,
     checksum: &str,
     by_second_person: bool,
@@ -71,6 +72,7 @@ pub(super) fn approval(
             @if let Some(why) = files.last().and_then(|file| file.waits_because.as_ref()) { p.note.warn { (prose(visit, why)) } }
             dl {
                 @for file in files { dt { "File" } dd { code { (file.name) } small { (file.size()) } } }
+                @if let Some(sums) = story.keyed_rows.as_ref().and_then(|rows| waybill_operations::row_words::sums(&rows.sums)) { dt { "Amount" } dd { (sums) } }
                 dt { "Checksum" } dd { code.checksum { (checksum) } }
             }
         })
@@ -81,10 +83,10 @@ pub(super) fn approval(
 /// The form of a resend. Only a single file can get another name.
 pub(super) fn resend(known: Value, is_set: bool) -> Form {
     if is_set {
-        return Form::new::<ResendJob>("Send all again", known).reason();
+        return Form::new::<ResendJob>("Send all again", known).reason().with(super::rows::anyway());
     }
     let name = optional("name", "text", "Another name", "Without it, the file has its first name, which must be free.");
-    Form::new::<ResendJob>("Send it again", known).reason().with(name)
+    Form::new::<ResendJob>("Send it again", known).reason().with(name).with(super::rows::anyway())
 }
 
 fn facts(file: &KeptFileSummary) -> Markup {

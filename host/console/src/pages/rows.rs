@@ -3,9 +3,13 @@
 use maud::{Markup, html};
 use serde_json::json;
 use uuid::Uuid;
+use waybill_api::requests::holds::GiveUpJob;
+use waybill_api::requests::owed_rows::{BalanceRows, DecideBalancedRows, ListOwedRows, LookUpRows};
 use waybill_api::requests::rows::{ConfirmRows, FindRow, ReleaseRows, SkipRows};
 use waybill_operations::OperationError;
 use waybill_operations::destination_profile::DestinationProfile;
+use waybill_rules::rows::RowsWait;
+use waybill_store::rows::owed::WhyOwed;
 
 use crate::visit::{Result, Visit};
 use crate::widgets::card;
@@ -46,11 +50,13 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
         .with(query.clone())
         .with(lines("key_file", "Keys", "Only these rows. One key a line, with commas between its columns."))
         .with(lines("scope", "Parameters", "One name=value a line. By default those of the next scheduled run."))
+        .with(check("all", "Every row that the query returns has left"))
+        .with(anyway())
         .reason()
         .with(dry_run());
     let release = Form::new::<ReleaseRows>("Release rows", known())
         .means("They leave again with the next file, if the query still returns them.")
-        .with(query)
+        .with(query.clone())
         .with(lines("key_file", "Keys", "One key a line, with commas between its columns."))
         .with(optional(
             "job",
@@ -64,18 +70,42 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
         .means(
             "You state that the record lacks no row that has left. Every row that it lacks leaves with the next file.",
         )
-        .reason();
+        .reason()
+        .with(anyway());
+    let confirm = match profile.rows_question().filter(|_| profile.rows_wait.is_some_and(RowsWait::is_question)) {
+        Some(question) => Form::new::<ConfirmRows>("Answer the question", known())
+            .means(&waybill_operations::words::without_commands(&question))
+            .with(choice("answer", "Answer", &[("yes", "Yes"), ("no", "No")]))
+            .reason(),
+        None => confirm,
+    };
+    let balance = Form::new::<BalanceRows>("Balance", known())
+        .means("The record is checked against the source. Nothing is sent.");
+    let decide = |title, send: bool, effect: &str| {
+        Form::new::<DecideBalancedRows>(title, json!({ "destination": profile.summary.destination, "send": send }))
+            .means(&format!("The rows that a balance has found, and that no run would take, {effect}."))
+            .reason()
+    };
+    let look_up = Form::new::<LookUpRows>("Look up rows", known())
+        .with(query)
+        .with(html! { label { "Keys, one a line" textarea name="key_file" rows="5" required spellcheck="false" {} } });
+    let counts = &profile.record_of_rows.owed;
     let body = html! {
-        @if let Some(wait) = profile.rows_wait { p.note.warn { (prose(visit, wait.sentence())) } }
+        @if let Some(question) = profile.rows_question() { p.note.warn { (prose(visit, &question)) } }
         dl.facts { @for (name, rule) in &profile.keyed_queries {
             dt { (name) }
             dd {
                 (rule.send.sentence())
                 " Its key is " code { (rule.row_key.join(", ")) } "."
             }
-        } }
+        } @for (label, text) in profile.row_facts() { dt { (label) } dd { (prose(visit, &text)) } } }
         small { "To see which file carried a row, type its key into the " a href=(visit.search_link("")) { "search" } "." }
         div.buttons {
+            @if profile.withholds_rows { (balance.button(visit)) }
+            @if !counts.is_empty() { (owed(profile.summary.destination).button(visit)) }
+            @if counts.contains_key(&WhyOwed::Late) { (decide("Send the older rows", true, "go into the next file").button(visit)) }
+            @if [WhyOwed::Late, WhyOwed::Unsure, WhyOwed::Missing].iter().any(|why| counts.contains_key(why)) { (decide("Write rows off", false, "go into no file").button(visit)) }
+            (look_up.button(visit))
             (skip.button(visit)) (release.button(visit))
             @if profile.rows_wait.is_some() { (confirm.button(visit)) }
         }
@@ -83,10 +113,42 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
     html! { @if !profile.keyed_queries.is_empty() { (card("Record of rows", &body)) } }
 }
 
-/// The form that releases the rows of a job which the partner has refused.
-pub(super) fn release_refused(destination: Uuid, job: Uuid) -> Form {
-    let known = json!({ "destination": destination, "job": job, "refused": true });
-    Form::new::<ReleaseRows>("Release the refused rows", known).reason().with(dry_run())
+/// The form that releases the rows of a job or only those which the partner has refused.
+pub(super) fn release_of_job(destination: Uuid, job: Uuid, refused: bool) -> Form {
+    let known = json!({ "destination": destination, "job": job, "refused": refused });
+    Form::new::<ReleaseRows>(if refused { "Release the refused rows" } else { "Release its rows" }, known)
+        .reason()
+        .with(html! { @if !refused { (anyway()) } })
+        .with(dry_run())
+}
+
+pub(super) fn owed(destination: Uuid) -> Form {
+    Form::new::<ListOwedRows>("List the owed rows", json!({ "destination": destination })).sent_on_opening()
+}
+
+pub(super) fn give_up(job: Uuid, has_rows: bool) -> Form {
+    let decisions = [
+        ("owed", "are still owed, and go into the next file"),
+        ("written_off", "are written off, and go into no file"),
+        ("held", "are held until their values change"),
+    ];
+    Form::new::<GiveUpJob>("Give it up", json!({ "job": job }))
+        .means("No file of this delivery leaves any more, and later jobs no longer wait for it.")
+        .reason()
+        .with(html! { @if has_rows { (choice("rows", "Its rows", &decisions)) (dry_run()) } })
+}
+
+pub(super) fn anyway() -> Markup {
+    check("anyway", crate::widgets::text::label(waybill_operations::Input::Anyway))
+}
+
+fn check(name: &str, label: &str) -> Markup {
+    html! { label.check { input type="checkbox" name=(name); (label) } }
+}
+
+/// Nothing is chosen at first, so that the person must decide.
+fn choice(name: &str, label: &str, options: &[(&str, &str)]) -> Markup {
+    html! { label { (label) select name=(name) required { option value="" { "Choose…" } @for (value, text) in options { option value=(value) { (text) } } } } }
 }
 
 fn dry_run() -> Markup {

@@ -9,10 +9,18 @@ use crate::visit::Visit;
 pub const fn tone_of_state(state: FileState) -> &'static str {
     match state {
         FileState::Contradicted | FileState::Failed | FileState::Rejected | FileState::Missing => "bad",
-        FileState::RowsRefused | FileState::Unknown | FileState::Overdue | FileState::Replacing => "warn",
-        FileState::Sending | FileState::Waiting => "busy",
+        FileState::RowsRefused
+        | FileState::RowsOwed
+        | FileState::Unknown
+        | FileState::Overdue
+        | FileState::Replacing => "warn",
+        FileState::Sending | FileState::RowsToFollow | FileState::Waiting => "busy",
         FileState::Delivered => "good",
-        FileState::Planned | FileState::NothingToSend | FileState::Dismissed | FileState::Canceled => "idle",
+        FileState::Planned
+        | FileState::RowsSettled
+        | FileState::NothingToSend
+        | FileState::Dismissed
+        | FileState::Canceled => "idle",
     }
 }
 

@@ -117,6 +117,8 @@ pub fn place_of(visit: &Visit<'_>, action: &Action) -> (String, &'static str) {
         | Action::Look(job)
         | Action::Cancel(job)
         | Action::Dismiss(job)
+        | Action::GiveUp { job, .. }
+        | Action::ReleaseRows { job, .. }
         | Action::Approve { job, .. }
         | Action::ReleaseTurn(job)
         | Action::Adopt(job)
@@ -133,7 +135,9 @@ pub fn place_of(visit: &Visit<'_>, action: &Action) -> (String, &'static str) {
         ),
         Action::ListJobs { .. } => (visit.link("/jobs", &[]), "Jobs"),
         Action::ListDestinations { .. } => (visit.link("/partners", &[]), "Partners"),
-        Action::CheckServer { destination, .. } => (visit.destination_link(*destination), "Check the server"),
+        Action::AnswerQuestion { destination, .. }
+        | Action::ListOwedRows { destination, .. }
+        | Action::CheckServer { destination, .. } => (visit.destination_link(*destination), "Check the server"),
         Action::EnableDestination { destination, .. } | Action::ResumeDestination { destination, .. } => {
             (visit.destination_link(*destination), "Open the destination")
         }
@@ -154,6 +158,8 @@ pub const fn label(input: Input) -> &'static str {
         Input::CannotUpload => "Why no earlier attempt can still upload",
         Input::OverwriteAgreement => "The partner's agreement to overwrite",
         Input::FileRemoved => "The partner has removed the file",
+        Input::Rows => "Its rows",
+        Input::Anyway => "Do it despite the warning",
         Input::Checksum => "Checksum",
         Input::FileOfSet => "File",
         Input::Actor => "Your name",

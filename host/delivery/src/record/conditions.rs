@@ -4,7 +4,7 @@
 use tokio::time::Instant;
 use waybill_attempt::{AttemptEnd, ReleaseReason};
 use waybill_plugin::JobInputs;
-use waybill_rules::export_size::{self, Size};
+use waybill_rules::export_size::{self, MemberSizes, Size, SmallExport};
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::FailureReason;
 use waybill_spool::Spool;
@@ -46,30 +46,62 @@ impl JobRecord {
     }
 
     /// Returns the job to the queue if its export is too small or too late. Policy then ends it or keeps it waiting.
-    pub(super) async fn admit_export(&self, size: Size, overwrites: bool) -> Result<(), AttemptEnd> {
+    pub(super) async fn admit_export(
+        &self,
+        size: Size,
+        members: MemberSizes,
+        overwrites: bool,
+    ) -> Result<(), AttemptEnd> {
         self.rows.get_or_init(|| size.rows);
         self.require_time_left().await?;
+        let admitted = match self.judge_size(size, &members, overwrites).await.map_err(try_again)? {
+            None => Ok(()),
+            Some(small) if !small.skip && self.keeping.stores_every_file() => {
+                self.too_small.get_or_init(|| small.why);
+                Ok(())
+            }
+            Some(small) => {
+                store::export_sizes::hold(&self.pool, self.job, self.attempt, &small).await.map_err(try_again)?;
+                Err(AttemptEnd::Released(ReleaseReason::Withheld { why: small.why }))
+            }
+        };
+        if !members.is_empty() {
+            store::export_sizes::note_members(&self.pool, self.job, self.attempt, &members).await.map_err(try_again)?;
+        }
+        admitted
+    }
+
+    async fn judge_size(
+        &self,
+        size: Size,
+        members: &MemberSizes,
+        overwrites: bool,
+    ) -> Result<Option<SmallExport>, StoreError> {
+        let [built_before, mut last_members] = if members.is_empty() {
+            Default::default()
+        } else {
+            store::export_sizes::of_members(&self.pool, self.job, self.destination).await?
+        };
         if self
             .conditions
             .small
             .as_ref()
             .is_some_and(|small| small.approved_by.is_some() && small.size <= size.amount())
         {
-            return Ok(());
+            // The approval covers each member that has not shrunk since.
+            last_members.retain(|name, _| members.get(name) < built_before.get(name));
+            return Ok(export_size::judge_members(&self.contract, members, &last_members, overwrites));
         }
         let compares = self.contract.min_percent.is_some() || size.amount() == 0;
-        let last = if compares {
-            store::export_sizes::last_delivered(&self.pool, self.destination).await.map_err(try_again)?
-        } else {
-            None
-        };
-        let Some(small) = export_size::judge(&self.contract, size, last, overwrites) else { return Ok(()) };
-        if !small.skip && self.keeping.stores_every_file() {
-            self.too_small.get_or_init(|| small.why);
-            return Ok(());
-        }
-        store::export_sizes::hold(&self.pool, self.job, self.attempt, &small).await.map_err(try_again)?;
-        Err(AttemptEnd::Released(ReleaseReason::Withheld { why: small.why }))
+        let last =
+            if compares { store::export_sizes::last_delivered(&self.pool, self.destination).await? } else { None };
+        let of_members = export_size::judge_members(&self.contract, members, &last_members, overwrites);
+        Ok(match (export_size::judge(&self.contract, size, last, overwrites), of_members) {
+            (Some(whole), Some(one)) if whole.size > 0 => {
+                Some(SmallExport { why: format!("{} {}", whole.why, one.why), ..whole })
+            }
+            (whole, one) => whole.or(one),
+        })
     }
 
     pub(super) async fn require_time_left(&self) -> Result<(), AttemptEnd> {

@@ -17,6 +17,7 @@ use crate::retry::retry_while_unavailable;
 
 impl JobRecord {
     pub(super) async fn write_end(&self, end: &AttemptEnd) -> LastWrite {
+        let is_asked_to_wait = self.health.share_asked_wait(self.destination, &self.account).await;
         match end {
             AttemptEnd::Nothing { why } => LastWrite::Unwritten { why: why.clone() },
             AttemptEnd::Stopped { during } => last_write(
@@ -29,18 +30,22 @@ impl JobRecord {
                 store::finish_failed(&self.pool, self.job, self.attempt, *reason, cause).await,
                 |()| Status::Failed,
             ),
-            AttemptEnd::Released(reason) => self.release(reason).await,
+            AttemptEnd::Released(reason) => self.release(reason, is_asked_to_wait).await,
             AttemptEnd::Delivered(delivered) => self.finish_delivery(delivered).await,
         }
     }
 
-    async fn release(&self, reason: &ReleaseReason) -> LastWrite {
+    async fn release(&self, reason: &ReleaseReason, is_asked_to_wait: bool) -> LastWrite {
         let mut counts = !matches!(
             reason,
             ReleaseReason::ShuttingDown | ReleaseReason::NameBusy { .. } | ReleaseReason::Withheld { .. }
         );
         let (mut why, mut backoff) = (reason.to_string(), self.backoff());
         match reason {
+            ReleaseReason::Partner(_) | ReleaseReason::LookFailed { .. } if is_asked_to_wait => {
+                "the partner's server has asked us to wait".clone_into(&mut why);
+                (counts, backoff) = (false, Duration::ZERO);
+            }
             ReleaseReason::Partner(error)
                 if self.health.was_crowded_out(self.destination, self.job, self.began, error).await =>
             {
@@ -60,7 +65,7 @@ impl JobRecord {
                 self.health.mark_unreachable(self.destination, self.job).await;
             }
             ReleaseReason::NameBusy { .. } | ReleaseReason::Host { remedy: Remedy::AnotherAttempt, .. } => {}
-            ReleaseReason::Withheld { .. } if self.waits_for_store.load(Ordering::SeqCst) => {}
+            ReleaseReason::Withheld { .. } if self.needs_delay.load(Ordering::SeqCst) => {}
             // Nothing is wrong with the partner, so another host may go on at once.
             ReleaseReason::Withheld { .. } | ReleaseReason::ShuttingDown => backoff = Duration::ZERO,
         }

@@ -128,7 +128,7 @@ impl JobRecord {
 
     /// A store that is full or absent is no fault of the job, so the job waits without using up its attempts.
     fn wait_for_store(&self, done: &str, error: &UploadError) -> AttemptEnd {
-        self.waits_for_store.store(true, Ordering::SeqCst);
+        self.needs_delay.store(true, Ordering::SeqCst);
         let why =
             format!("The file could not be {done}, because the store for kept files failed: {}", error_chain(error));
         tracing::error!(job = %self.job, why, "the job waits for the store of kept files");

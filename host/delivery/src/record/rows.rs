@@ -1,8 +1,10 @@
 //! Takes the rows of an attempt's build into the record of rows.
 
+use std::sync::atomic::Ordering;
+
 use waybill_attempt::{AttemptEnd, ReleaseReason};
-use waybill_plugin::{Destination, RowFilter};
-use waybill_rows::{RowsError, TakenRows};
+use waybill_plugin::{Destination, RowFilter, SeenSources};
+use waybill_rows::{RowsError, TakenRows, source_notes};
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::FailureReason;
 use waybill_spool::Spool;
@@ -27,9 +29,23 @@ impl JobRecord {
         Ok(Some(self.taken_rows.get_or_init(|| taken).filter().clone()))
     }
 
-    pub(super) async fn finish_batches(&self) -> Result<(), AttemptEnd> {
+    pub(super) async fn record_sources(&self, seen: &SeenSources, is_built: bool) -> Result<(), AttemptEnd> {
+        let taken = self.taken_rows.get();
+        let wait = taken.and_then(TakenRows::wait).or(seen.lacks_period.then_some(RowsError::Behind));
+        let notes = source_notes(seen, taken.map(TakenRows::filter));
+        // A build that has failed may not have come far enough to notice anything.
+        if (is_built || wait.is_some()) && (!notes.is_empty() || self.conditions.keyed.has_source_notes) {
+            waybill_store::rows::note_sources(&self.pool, self.destination, &notes)
+                .await
+                .map_err(|error| end(&error.into()))?;
+        }
+        self.needs_delay.fetch_or(matches!(wait, Some(RowsError::Behind)), Ordering::SeqCst);
+        wait.map_or(Ok(()), |wait| Err(end(&wait)))
+    }
+
+    pub(super) async fn finish_batches(&self, reported: Option<u64>) -> Result<(), AttemptEnd> {
         let Some(taken) = self.taken_rows.get() else { return Ok(()) };
-        taken.finish().await.map_err(|error| end(&error))
+        taken.finish(reported).await.map_err(|error| end(&error))
     }
 }
 
@@ -39,7 +55,9 @@ fn end(error: &RowsError) -> AttemptEnd {
         RowsError::Store(_) | RowsError::Lost => {
             AttemptEnd::Released(ReleaseReason::Host { why, remedy: Remedy::AnotherAttempt })
         }
-        RowsError::OtherRules | RowsError::Waits => AttemptEnd::Released(ReleaseReason::Withheld { why }),
+        RowsError::OtherRules | RowsError::Waits | RowsError::Behind => {
+            AttemptEnd::Released(ReleaseReason::Withheld { why })
+        }
         RowsError::NotOwner => AttemptEnd::Nothing { why },
         RowsError::Unrepeatable | RowsError::Unread { .. } | RowsError::OtherRows { .. } => {
             AttemptEnd::Failed { reason: FailureReason::BuildFailed, cause: why }

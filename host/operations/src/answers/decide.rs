@@ -56,16 +56,18 @@ pub async fn tie(pool: &Pool, request: TieRequest<'_>) -> Result<(Uuid, String),
     Err(OperationError::conflict(code, Message::new(text)))
 }
 
-/// Returns the answer's id, and whether it had needed a person.
+/// Returns the answer's id, and how many answers had needed a person.
 pub async fn dismiss(
     pool: &Pool,
     tenant: Uuid,
     typed: &str,
+    and_earlier: bool,
     by: &str,
     reason: &str,
-) -> Result<(Uuid, bool), OperationError> {
+) -> Result<(Uuid, u64), OperationError> {
     let answer = find(pool, tenant, typed).await?.answer;
-    Ok((answer, decisions::dismiss(pool, tenant, answer, by, reason).await?))
+    let earlier = if and_earlier { decisions::dismiss_earlier(pool, tenant, answer, by, reason).await? } else { 0 };
+    Ok((answer, earlier + u64::from(decisions::dismiss(pool, tenant, answer, by, reason).await?)))
 }
 
 pub async fn fetch_now(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<(), OperationError> {

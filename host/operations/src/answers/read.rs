@@ -4,7 +4,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_store::Pool;
-use waybill_store::answers::read::{self, Answer, AnswerPart, AnswerState, RowVerdict, VerdictSubject, WhyUntied};
+use waybill_store::answers::read::{
+    self, AnswerPart, AnswerState, FetchedAnswer, RowVerdict, VerdictSubject, WhyUntied,
+};
 use waybill_store::answers::summaries::Standing;
 use waybill_uploads::Uploads;
 
@@ -25,7 +27,7 @@ const WORDS: usize = 200;
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct AnswerDetails {
     #[serde(flatten)]
-    pub answer: Answer,
+    pub answer: FetchedAnswer,
     /// How it stands, in words.
     pub sentence: String,
     /// At most 500. Those that are not tied come first.
@@ -46,7 +48,7 @@ pub struct AnswersOfJob {
 }
 
 /// The tenant's answer whose id begins with `typed`.
-pub(super) async fn find(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Answer, OperationError> {
+pub(super) async fn find(pool: &Pool, tenant: Uuid, typed: &str) -> Result<FetchedAnswer, OperationError> {
     let found = match ids::range(typed) {
         Ok(range) => read::with_id_in(pool, tenant, None, &range).await?,
         Err(_) => Vec::new(),
@@ -87,7 +89,7 @@ pub async fn refused_rows(pool: &Pool, job: JobRef, skip: u32, most: u16) -> Res
 
 /// The file as it was fetched.
 pub async fn download(pool: &Pool, uploads: &Uploads, tenant: Uuid, typed: &str) -> Result<Download, OperationError> {
-    let Answer { answer, name, .. } = find(pool, tenant, typed).await?;
+    let FetchedAnswer { answer, name, .. } = find(pool, tenant, typed).await?;
     let Some(stored) = read::content(pool, answer).await? else {
         let text = format!("The content of {} is not kept.", bounded(&name, WORDS));
         return Err(OperationError::conflict("NotKept", Message::new(text)));
@@ -96,9 +98,10 @@ pub async fn download(pool: &Pool, uploads: &Uploads, tenant: Uuid, typed: &str)
 }
 
 /// How an answer stands, in whole sentences.
-pub fn state_in_words(answer: &Answer) -> String {
+pub fn state_in_words(answer: &FetchedAnswer) -> String {
     let own = match (answer.state, answer.untied_parts, answer.part_count) {
         (AnswerState::Reading, ..) => "It is being read.".to_owned(),
+        (AnswerState::OtherKind, ..) if answer.bytes.is_none() => "It was not fetched.".to_owned(),
         (AnswerState::OtherKind, ..) => "It is another kind of message, and no answer.".to_owned(),
         (AnswerState::Unreadable, ..) => {
             format!("It cannot be read. {}", sentence(answer.problem.as_deref().unwrap_or("no reason is recorded")))
@@ -125,6 +128,11 @@ pub fn result_of_part(part: &AnswerPart) -> String {
     });
     let of_rows = match (part.named_rows, part.refused_rows) {
         (0, _) => None,
+        (_, refused) if part.refused_groups > 0 => {
+            let rows = refused.saturating_sub(part.refused_groups);
+            let beside = if rows == 0 { String::new() } else { format!(" and {}", counted(rows, "single row")) };
+            Some(format!("{} of rows{beside} refused", counted(part.refused_groups, "group")))
+        }
         (named, refused) if named == refused => Some(format!("{} refused", counted(refused, "row"))),
         (named, refused) => Some(format!("{} named, {} refused", counted(named, "row"), grouped(refused))),
     };

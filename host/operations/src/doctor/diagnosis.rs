@@ -1,6 +1,6 @@
 //! What one check found, and which of its findings people have acknowledged.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -8,10 +8,12 @@ use waybill_store::Timestamp;
 use waybill_store::owed::findings::{Acknowledgment, RecordedFinding};
 
 /// The checks for files that are owed. Each such file is delivered or dismissed, and not merely put off.
-const CHECKS_OF_FILES: [&str; 5] = ["undelivered", "contradiction", "rows_refused", "missing_file", "deadline_missed"];
+const CHECKS_OF_FILES: [&str; 7] =
+    ["rows_owed", "rows_missed", "undelivered", "contradiction", "rows_refused", "missing_file", "deadline_missed"];
 
 /// The checks whose findings end in a colon and a figure, which changes while the finding lasts.
-const CHECKS_WITH_A_FIGURE: [&str; 15] = [
+const CHECKS_WITH_A_FIGURE: [&str; 16] = [
+    "refused_recipients",
     "unknown_outcomes",
     "needs_attention",
     "unserved",
@@ -67,8 +69,13 @@ impl Diagnosis {
     }
 
     pub(super) fn apart_from(mut self, acknowledgments: &[Acknowledgment]) -> Self {
+        let own: HashMap<_, _> = acknowledgments
+            .iter()
+            .filter(|one| one.check == self.check)
+            .map(|one| (one.subject.as_str(), one))
+            .collect();
         for finding in std::mem::take(&mut self.findings) {
-            match acknowledgments.iter().find(|one| one.check == self.check && one.subject == self.subject(&finding)) {
+            match own.get(self.subject(&finding)) {
                 Some(Acknowledgment { until, by, reason, .. }) => {
                     self.acknowledged.push(AcknowledgedFinding {
                         finding,

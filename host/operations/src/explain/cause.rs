@@ -4,20 +4,23 @@
 //! from which the host removes only the values that it recognizes; a server's reply after the upload; a partner's reason
 //! for a refusal; and a person's words. [`cause_without_values`] leaves those out.
 
-use waybill_rules::job::evidence::{Answer, Evidence};
+use waybill_rules::job::evidence::{Answer, Evidence, PublishForm};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_rules::job::verdict::{Conclusion, NotDeliveredProof, WhyUnknown};
 use waybill_store::AttemptEvent;
 
 use super::error_text;
-use super::evidence::{conclusion, conclusion_in_words, evidence, text};
+use super::evidence::{conclusion, conclusion_in_words, evidence, quotes_a_reply, text};
 use super::family::concludes;
 use super::partner_side::{AnswerKind, PartnerAnswer};
 use crate::words::{shortened, stopped};
 
 /// The most words that are quoted from a person, a partner or a server.
 const MOST_WORDS: usize = 20;
+
+/// What a recorded cause says if another of our deliveries has the name.
+const NAME_IS_OURS: &str = "already has the final name";
 
 /// What stands in place of a plugin's own words about a build.
 pub(crate) const PLUGIN_ERROR: &str = "The file could not be built, because a plugin reported an error.";
@@ -32,6 +35,12 @@ pub fn cause(job: &Job, events: &[AttemptEvent]) -> Option<String> {
 /// as mail and chat.
 pub fn cause_without_values(job: &Job, events: &[AttemptEvent]) -> Option<String> {
     Cause::of(job, events).map(|cause| cause.without_values)
+}
+
+/// True if the job has failed because another of our own deliveries has its final name.
+pub(super) fn has_name_of_another_delivery(job: &Job, events: &[AttemptEvent]) -> bool {
+    job.failure_reason == Some(FailureReason::FinalNameOccupied)
+        && events.iter().filter_map(|event| text(event, "/cause")).any(|cause| cause.contains(NAME_IS_OURS))
 }
 
 /// What an answer says against a delivery, if it does.
@@ -55,7 +64,7 @@ impl Cause {
                 let said = job.rejection.as_ref().and_then(|rejection| rejection.get("sentence")?.as_str());
                 Some(Self::plain(&stopped(&shortened(said.unwrap_or("No reason is recorded"), 2 * MOST_WORDS))))
             }
-            Status::OutcomeUnknown => Some(Self::plain(unknown(job, events))),
+            Status::OutcomeUnknown => Some(unknown(job, events)),
             Status::Queued
             | Status::Running
             | Status::Delivering
@@ -106,7 +115,7 @@ fn failed(job: &Job, events: &[AttemptEvent]) -> Cause {
         (Some(FailureReason::AttemptsExhausted), None) => {
             Cause::plain("The worker of its last attempt stopped responding.")
         }
-        (Some(FailureReason::FinalNameOccupied), Some(cause)) if cause.contains("already has the final name") => {
+        (Some(FailureReason::FinalNameOccupied), Some(cause)) if cause.contains(NAME_IS_OURS) => {
             Cause::plain(&error_text::in_short(cause))
         }
         (Some(FailureReason::FinalNameOccupied), _) => {
@@ -124,7 +133,21 @@ fn failed(job: &Job, events: &[AttemptEvent]) -> Cause {
 /// The conclusion only proves that nothing was published. What went wrong is in the attempt's evidence.
 fn not_delivered(last: &AttemptEvent, events: &[AttemptEvent]) -> Cause {
     let mut documents = events.iter().filter(|event| event.attempt == last.attempt).filter_map(evidence);
+    let call = documents
+        .clone()
+        .find_map(|document| if let Evidence::Receipt(receipt) = document { receipt.call } else { None });
     let told = documents.find_map(|document| match document {
+        // Only the statuses of HTTP are that high. The plugin has the reason that the API gave.
+        Evidence::Publish { answer: Answer::Refused { code: Some(status @ 100..), text }, .. } => Some(Cause::quoting(
+            &format!("The API refused the file with status {status}"),
+            Some(&call.as_deref().map_or(text, error_text::in_full)),
+        )),
+        Evidence::Publish { answer: Answer::Refused { text, .. }, form: PublishForm::CreateWhole } => {
+            Some(Cause::quoting("The store refused the file", Some(&text)))
+        }
+        Evidence::Publish { answer: Answer::Unanswered { why }, .. } if quotes_a_reply(&why) => {
+            Some(Cause::quoting("The server did not confirm the file", Some(&why)))
+        }
         Evidence::Publish { answer: Answer::Refused { text, .. }, .. } => {
             Some(Cause::quoting("The server refused to give the file its final name", Some(&text)))
         }
@@ -152,12 +175,20 @@ fn not_delivered(last: &AttemptEvent, events: &[AttemptEvent]) -> Cause {
 }
 
 /// The reason of the newest conclusion, since a later look may have found another one than the attempt did.
-fn unknown(job: &Job, events: &[AttemptEvent]) -> &'static str {
+fn unknown(job: &Job, events: &[AttemptEvent]) -> Cause {
     let mut codes = events.iter().rev().filter(|event| Some(event.attempt) == job.attempt).filter_map(conclusion);
     let why = codes.find_map(|code| WhyUnknown::ALL.iter().copied().find(|why| why.as_str() == code));
-    why.map_or("The delivery was interrupted, and nothing shows yet how it ended.", |why| {
+    let reason = why.map_or("The delivery was interrupted, and nothing shows yet how it ended.", |why| {
         conclusion_in_words(Conclusion::Unknown(why))
-    })
+    });
+    let mut documents = events.iter().filter(|event| Some(event.attempt) == job.attempt).filter_map(evidence);
+    let reply = documents.find_map(|document| {
+        if let Evidence::Publish { answer: Answer::Unanswered { why }, .. } = document { Some(why) } else { None }
+    });
+    reply.filter(|why| quotes_a_reply(why)).map_or_else(
+        || Cause::plain(reason),
+        |why| Cause::quoting("The server's reply does not show whether it has the file", Some(&why)),
+    )
 }
 
 #[cfg(test)]

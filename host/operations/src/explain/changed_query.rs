@@ -25,15 +25,6 @@ impl ChangedQuery {
         !self.0.are_served
     }
 
-    pub fn sentence(&self) -> String {
-        let wait = if self.needs_a_person() {
-            "No running host has that query, so it waits until that bundle is back, or a person approves the current query"
-        } else {
-            "It waits for a host that still has that query"
-        };
-        format!("It was scheduled with another query than the one that is in force now. {wait}.")
-    }
-
     /// Puts the approval before the other steps, in place of any other approval.
     pub fn offer_approval(&self, job: &Job, steps: &mut Vec<Step>) {
         let caution = if self.0.current_use_period {

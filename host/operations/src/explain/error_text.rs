@@ -102,6 +102,19 @@ mod tests {
     }
 
     #[test]
+    fn whatever_a_plugin_writes_is_recognized_and_stays_out_of_messages() {
+        use waybill_plugin::{CallError, FailureKind};
+        let row = || "Ann Lee".to_owned();
+        for error in [
+            CallError::Failed { kind: FailureKind::Invalid, text: row() },
+            CallError::Trapped { message: row() },
+            CallError::Broke { what: row() },
+        ] {
+            assert_eq!(without_values(&error.to_string()), None, "{error}");
+        }
+    }
+
+    #[test]
     fn the_hosts_errors_about_queries_become_plain_sentences_that_may_be_mailed() {
         let query = || "rows".to_owned();
         let refused = |why: &str| SourceError::Refused { query: query(), why: why.to_owned() };

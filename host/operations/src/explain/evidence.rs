@@ -7,6 +7,7 @@ use waybill_rules::api;
 use waybill_rules::job::answers::ReportedAnswer;
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
+use waybill_rules::job::evidence_codes;
 use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::EventKind;
@@ -24,7 +25,7 @@ const RAW: usize = 400;
 /// Describes a document of evidence, also one that another version wrote.
 pub(super) fn of_document(document: Option<&serde_json::Value>, observer: &str) -> String {
     let Some(document) = document else { return format!("{observer} recorded evidence without content.") };
-    match serde_json::from_value::<Evidence>(document.clone()) {
+    match evidence_codes::from_stored(document.clone()) {
         Ok(evidence) => of_evidence(&evidence, observer),
         Err(_) => format!(
             "{observer} recorded evidence of a kind that this version does not know: {}",
@@ -137,10 +138,7 @@ pub(super) fn conclusion_in_words(conclusion: Conclusion) -> &'static str {
         (WhyUnknown::Interrupted, "The delivery was interrupted while the file was getting its final name."),
         (WhyUnknown::Fenced, "Its worker stopped responding when the file was about to get its final name."),
         (WhyUnknown::AcknowledgedButAbsent, "The server confirmed the file, but it is not there now."),
-        (
-            WhyUnknown::UnansweredAndAbsent,
-            "The server did not reply when the file was to get its final name, and the file is not there now.",
-        ),
+        (WhyUnknown::UnansweredAndAbsent, "The server did not confirm the file, and the file is not there now."),
     ];
     let found = plainer.into_iter().find(|(why, _)| Conclusion::Unknown(*why) == conclusion);
     found.map_or(conclusion.sentence(), |(_, words)| words)
@@ -155,7 +153,9 @@ fn seen(look: &Listing) -> String {
         Found::Present(entry) if entry.kind == api::DELIVERY => {
             format!("the status route says that the partner has {}", look.at)
         }
-        Found::NotVisible { why } if why == api::NO_STATUS_ROUTE => format!("nothing was checked, because {why}"),
+        Found::NotVisible { why } if why == evidence_codes::NO_STATUS_ROUTE.text => {
+            format!("nothing was checked, because {why}")
+        }
         Found::Present(entry) => {
             let bytes = entry.bytes.map_or_else(|| "of unknown size".to_owned(), |bytes| format!("of {bytes} bytes"));
             let digest =
@@ -175,8 +175,14 @@ pub(super) fn answered(answer: &Answer) -> String {
             format!("refused by the server with status {code} ({})", bounded(text, WORDS))
         }
         Answer::Refused { code: None, text } => format!("refused ({})", bounded(text, WORDS)),
+        Answer::Unanswered { why } if quotes_a_reply(why) => format!("not confirmed ({})", bounded(why, WORDS)),
         Answer::Unanswered { why } => format!("not answered ({})", bounded(why, WORDS)),
     }
+}
+
+/// True if an API or a store did reply to a request that counts as unanswered, with a status that proves nothing.
+pub(super) fn quotes_a_reply(why: &str) -> bool {
+    why.contains(" got ") || why.contains(" answered ")
 }
 
 const fn form_name(form: PublishForm) -> &'static str {
@@ -213,7 +219,7 @@ pub(super) fn contract(job: &Job, events: &[AttemptEvent]) -> Option<Contract> {
 /// The document of an event, where this version can read it.
 pub(super) fn evidence(event: &AttemptEvent) -> Option<Evidence> {
     match event.kind {
-        EventKind::DeliveryEvidence => serde_json::from_value(event.detail.clone()?).ok(),
+        EventKind::DeliveryEvidence => evidence_codes::from_stored(event.detail.clone()?).ok(),
         EventKind::Claimed
         | EventKind::DeliveryAuthorized
         | EventKind::PublishIntended

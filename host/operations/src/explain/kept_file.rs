@@ -20,6 +20,8 @@ const QUOTED_WORDS: usize = 20;
 pub(super) fn remarks(conditions: &Conditions) -> Vec<String> {
     let approver = conditions.kept.as_ref().and_then(|kept| kept.approved_by.as_ref());
     let mut remarks = Vec::from_iter(approver.map(|person| format!("{} approved it.", bounded(person, NAME))));
+    let issuer = conditions.kept.as_ref().and_then(|kept| kept.token_issued_by.as_ref());
+    remarks.extend(issuer.map(|author| format!("Their token came from the job's author {}.", bounded(author, NAME))));
     let uploaded = conditions.upload.as_ref().and_then(|upload| upload.name.as_ref());
     remarks.extend(uploaded.map(|name| format!("It was uploaded as {}.", bounded(name, NAME))));
     remarks.extend(conditions.resends.iter().map(|first| {
@@ -113,7 +115,8 @@ pub(super) fn adjust_steps(job: &Job, conditions: &Conditions, steps: &mut Vec<S
     let is_occupied = job.failure_reason == Some(FailureReason::FinalNameOccupied);
     if is_occupied && conditions.set.is_some() && conditions.bars_replacement().is_none() {
         let original = JobRef { tenant: job.tenant, id: job.replaces.unwrap_or(job.id) };
-        let instruction = "Have the partner remove the file that is in the way. Then send a replacement, and the rest of the set follows.";
+        let instruction =
+            "Once the file that is in the way is gone, send a replacement. The rest of the set then follows.";
         steps.retain(|step| !matches!(step.action, Some(Action::Replace { .. })));
         steps.insert(
             0,

@@ -56,7 +56,7 @@ pub(crate) use family::Family;
 pub(crate) use next::in_the_way;
 pub use partner_side::{Awaited, PartnerAnswer, PartnerSide, SeenKind};
 pub use receipt::DeliveryReceipt;
-pub use rows::{arrived_twice, row_counts};
+pub use rows::{arrived_twice, owed_by_delivery, row_counts};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 pub use status_text::cancellation;
@@ -65,7 +65,7 @@ use time::OffsetDateTime;
 pub use timeline::Line;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
-use waybill_rules::policy::Conditions;
+use waybill_rules::policy::{Conditions, WaitReason};
 use waybill_rules::zone::Zone;
 use waybill_store::answers::summaries::Standing;
 use waybill_store::owed::problems::{self, ProblemOfDelivery};
@@ -80,6 +80,7 @@ use self::sending::Sending;
 use self::trigger::Unconfirmed;
 use crate::action::Action;
 use crate::destinations::disabled_by;
+use crate::waiting::{JobWaits, Wait, waits_of};
 use crate::words::state;
 use crate::{standing, tenants};
 
@@ -100,9 +101,12 @@ pub struct Story {
     /// Absent if nothing needs to be done.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recommended: Option<Recommendation>,
-    /// The command that dismisses the job. Present while it needs a person until it is delivered or dismissed.
+    /// The command that dismisses the job or gives it up. Present while it needs a person until it is delivered or dismissed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dismissal: Option<String>,
+    /// The action of that command, or the one that refuses a file which awaits an approval.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub way_out: Option<Action>,
     /// Present if this job, or another one with its key, delivered the file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub receipt: Option<DeliveryReceipt>,
@@ -148,8 +152,7 @@ pub struct Record {
     tenant_option: Option<String>,
     /// Who disabled the destination and why, if it is disabled.
     disabled_by: Option<String>,
-    /// The `not_before` of a queued job, while it lies in the future.
-    scheduled: Option<OffsetDateTime>,
+    waits: JobWaits,
     /// A sentence that says which rule of the destination makes the job wait.
     ruled: Option<String>,
     conditions: Conditions,
@@ -159,7 +162,7 @@ pub struct Record {
     problem: Option<ProblemOfDelivery>,
     pub(crate) family: Family,
     partner: PartnerSide,
-    rows: Option<RowsOfJob>,
+    pub(crate) rows: Option<RowsOfJob>,
     /// If the job is that of a set: the member that it waits for, unless that is being sent.
     member_in_the_way: Option<Box<Record>>,
 }
@@ -187,8 +190,10 @@ impl Record {
         };
         let held = held::is_held(pool, &job).await?;
         let changed_query = changed_query::ChangedQuery::read(pool, &job).await?;
+        let waits = waits_of(pool, &job).await?;
         Ok(Self {
             held,
+            ruled: queue_reason::ruled(&waits, destination.as_ref().map_or("", |state| &state.name)),
             may_have_been_replaced: held::may_have_been_replaced(pool, &job).await?,
             problem: problem_of(pool, &job, &conditions).await?,
             rows: rows::read(pool, &job, &conditions).await?,
@@ -202,11 +207,7 @@ impl Record {
             zone: zone(pool, &job).await?,
             tenant_option: tenant_option(pool, &job).await?,
             disabled_by,
-            scheduled: scheduled(pool, &job).await?,
-            ruled: match &changed_query {
-                Some(changed) => Some(changed.sentence()),
-                None => queue_reason::ruled(pool, &job).await?,
-            },
+            waits,
             changed_query,
             risk_of_replacing: family.risk_of_replacing(pool, &job).await?,
             family,
@@ -219,6 +220,11 @@ impl Record {
         self.may_have_been_replaced
             && self.purged_at.is_none()
             && matches!(self.delivery().state, DeliveryState::NotDelivered | DeliveryState::AwaitsStandingOrder)
+    }
+
+    /// The first thing that a queued job waits for.
+    pub fn wait(&self) -> Option<&Wait> {
+        self.waits.first().map(|(_, wait)| wait)
     }
 
     /// Everything that happened, in order.
@@ -304,7 +310,10 @@ impl Record {
         QueueReason {
             destination: self.destination.as_ref(),
             disabled_by: self.disabled_by.as_deref(),
-            scheduled: self.scheduled,
+            scheduled: self
+                .job
+                .not_before
+                .filter(|_| matches!(self.waits.first(), Some((WaitReason::StartTime { .. }, _)))),
             ruled: self.ruled.as_deref(),
             returned: Returned::of(self.family.events(self.job.id)),
         }
@@ -336,12 +345,6 @@ async fn tenant_option(pool: &Pool, job: &Job) -> Result<Option<String>, StoreEr
     let means_it = |name: Option<&str>| tenants::choose(&all, name) == Ok(job.tenant);
     let mut names = all.iter().filter(|tenant| tenant.id == job.tenant).flat_map(|tenant| &tenant.names);
     Ok((!means_it(None)).then(|| names.find(|name| means_it(Some(name))).cloned().unwrap_or(job.tenant.to_string())))
-}
-
-/// The `not_before` of a queued job, if it lies in the future by the database's clock.
-async fn scheduled(pool: &Pool, job: &Job) -> Result<Option<OffsetDateTime>, StoreError> {
-    let Some(time) = job.not_before.filter(|_| job.status == Status::Queued) else { return Ok(None) };
-    Ok((store::clock(pool).await? < time).then_some(time))
 }
 
 /// What is recorded of the partner's side of a job.
@@ -414,7 +417,8 @@ impl Story {
             story
                 .next
                 .splice(0..0, member.next.into_iter().filter(|step| !matches!(step.action, Some(Action::Cancel(_)))));
-            (story.recommended, story.dismissal) = (member.recommended, member.dismissal);
+            (story.recommended, story.dismissal, story.way_out) =
+                (member.recommended, member.dismissal, member.way_out);
         }
         story
     }
@@ -464,6 +468,7 @@ impl Story {
             recommended: Recommendation::of(record, &next),
             keyed_rows: record.rows.clone(),
             dismissal: brief::dismissal(record),
+            way_out: brief::way_out(record),
             receipt,
             state: state(job.status, job.failure_reason),
             timeline: record.timeline(),

@@ -11,7 +11,7 @@ use super::step::Step;
 use crate::action::{Action, Outcome};
 use crate::error::OperationError;
 use crate::message::Message;
-use crate::standing::{AFTER_A_LOSS, has_all_rows_accepted};
+use crate::standing::{AFTER_A_LOSS, has_accepted, has_all_rows_accepted};
 
 const WITHOUT_KEYS: &str = "Correct the refused rows, and send only those in a new job. If the query withholds rows that have left, \
                             release them by their keys first. Then dismiss this job. `waybill job answers` lists what the partner has said of them.";
@@ -38,6 +38,17 @@ pub(super) fn remedy(job: &Job, partner: &PartnerSide) -> Option<Step> {
         Some(standing) if standing.may_have_left_again => Some(Step::elsewhere(AFTER_A_LOSS)),
         Some(standing) if has_all_rows_accepted(standing) => {
             Some(Step::elsewhere("Ask the partner what they lack. They have all rows, so send none of them again."))
+        }
+        Some(standing) if standing.counts_disagree && standing.needs_person => Some(Step::elsewhere(
+            "Ask the partner which rows they lack, release those by their keys, and dismiss this job. If the builder joins several rows \
+             into one record, set `merges_rows = true` under [builder], so that the counts are not compared.",
+        )),
+        Some(standing) if standing.shows_no_acceptance && standing.refused_groups > 0 && standing.needs_person => {
+            Some(Step::elsewhere(format!(
+                "Ask the partner whether they have taken any of it. If they have taken nothing, correct the data and release all rows: \
+             `waybill row release --job {} --anyway --reason WHY`. Otherwise send only what they lack, and dismiss this job.",
+                job.id
+            )))
         }
         Some(standing) if standing.released_rows > 0 && !standing.needs_person => None,
         Some(_) | None => Some(Step::elsewhere(WITHOUT_KEYS)),
@@ -69,8 +80,9 @@ pub(crate) fn job_in(family: &Family) -> Option<&Job> {
 pub(crate) fn refusal(job: &Job, family: &Family) -> OperationError {
     let standing = family.standing(job);
     let counts = standing.as_ref().map(|standing| format!(" ({})", standing.summary)).unwrap_or_default();
+    let accepted = standing.as_ref().map_or("has accepted", has_accepted);
     let message = Message::new(format!(
-        "The partner has this file, and has accepted a part of it{counts}. Sending it again would repeat those rows, so \
+        "The partner has this file, and {accepted} a part of it{counts}. Sending it again would repeat those rows, so \
          nothing was changed. "
     ));
     let partner = PartnerSide { standing, ..PartnerSide::default() };

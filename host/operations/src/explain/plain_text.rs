@@ -50,9 +50,7 @@ impl Story {
             lines.extend(step.command.iter().map(|command| format!("      {command}")));
         }
         lines.extend(
-            self.dismissal
-                .iter()
-                .map(|command| format!("  - If nobody needs to act on it, dismiss it.\n      {command}")),
+            self.dismissal.iter().map(|command| format!("  - If it is no longer needed, say so.\n      {command}")),
         );
         lines.push("\nTimeline:".to_owned());
         lines.extend(self.timeline.iter().map(|line| format!("  {line}")));

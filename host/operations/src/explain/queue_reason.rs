@@ -1,18 +1,17 @@
-//! Why a queued job waits, as far as it is recorded. Only `ruled` reads the database.
+//! Why a queued job waits, as far as it is recorded.
 //!
 //! The job's own start time comes first, as it does in policy, and then whatever blocks its destination. Why a destination
 //! is unreachable is not recorded, so a general text is followed by the error of this job's last attempt.
 
-use std::time::Duration;
-
 use time::OffsetDateTime;
 use waybill_rules::job::model::Job;
-use waybill_rules::job::status::{EventKind, Status};
-use waybill_rules::policy::{self, Conditions, Decision, DestinationRules};
-use waybill_store::{self as store, AttemptEvent, DestinationState, Pool, StoreError};
+use waybill_rules::job::status::EventKind;
+use waybill_rules::policy::{Conditions, WaitReason};
+use waybill_store::{AttemptEvent, DestinationState};
 
 use super::error_text;
 use crate::command_line::resume;
+use crate::waiting::JobWaits;
 use crate::words::{at, bounded, is_generated_key, shortened, stopped, why_unreachable, without_commands};
 
 /// The most characters that are quoted from a person or a server.
@@ -38,37 +37,35 @@ pub(super) struct Returned {
     why: String,
 }
 
-/// Says whether a queued job waits for a rule of its destination, such as a window or a rate, or for the broker.
-pub(super) async fn ruled(pool: &Pool, job: &Job) -> Result<Option<String>, StoreError> {
-    if job.status != Status::Queued {
-        return Ok(None);
-    }
-    let Some(read) = store::policy_facts(pool, job.id, None).await? else { return Ok(None) };
-    let rules = DestinationRules::from_stored(&read.rules).unwrap_or_default();
-    let period = rules.rate.map(|rate| Duration::from_secs(rate.seconds.into()));
-    let Some(read) = store::policy_facts(pool, job.id, period).await? else { return Ok(None) };
-    let facts = read.policy_input(&rules);
-    Ok(match policy::decide(&facts, &read.conditions) {
-        Decision::Later {
-            code: "small_export" | "approval" | "in_set" | "in_order" | "serial_held" | "rows_held" | "name_taken",
-            sentence,
-            ..
-        } => Some(sentence),
-        Decision::Later { after, code: "window_closed" | "rate_limited", sentence } => {
-            let next = store::clock(pool).await? + after;
-            Some(format!("{sentence} It is tried again soon after {}.", at(next)))
+/// Says which rule makes a job wait. [`QueueReason`] says more of its start time and of its destination's state.
+pub(super) fn ruled(waits: &JobWaits, destination: &str) -> Option<String> {
+    waits.iter().find_map(|(reason, wait)| match reason {
+        WaitReason::Held
+        | WaitReason::StartTime { .. }
+        | WaitReason::DestinationUnknown
+        | WaitReason::Disabled
+        | WaitReason::NotServed
+        | WaitReason::NeedsAttention { .. }
+        | WaitReason::Unreachable { .. }
+        | WaitReason::AskedToWait { .. }
+        | WaitReason::Probing => None,
+        // A limit that applies now says nothing about a job that first waits for something else.
+        WaitReason::WindowClosed { .. } | WaitReason::Rate { .. } | WaitReason::Sessions { .. } => {
+            let end = waits.iter().filter_map(|(_, wait)| Some(wait.until?.0)).max();
+            let again = end.map(|end| format!(" It is tried again soon after {}.", at(end))).unwrap_or_default();
+            (waits.first()?.0 == *reason).then(|| format!("{}{again}", wait.sentence))
         }
-        Decision::Later { .. } | Decision::Allow | Decision::Reject(_) => {
-            broker_away(pool).await?.or_else(|| read.conditions.name_wait.as_ref()?.sentence())
-        }
+        WaitReason::Rows(_)
+        | WaitReason::SmallExport { .. }
+        | WaitReason::Approval { .. }
+        | WaitReason::InSet { .. }
+        | WaitReason::QueryChanged { .. }
+        | WaitReason::OtherBundle
+        | WaitReason::InOrder { .. }
+        | WaitReason::SerialHeld
+        | WaitReason::NameTaken { .. }
+        | WaitReason::BrokerAway => Some(reason.sentence(destination)),
     })
-}
-
-async fn broker_away(pool: &Pool) -> Result<Option<String>, StoreError> {
-    let hosts = store::hosts::list(pool).await?;
-    let users: Vec<_> = hosts.iter().filter(|host| host.running && host.report.broker.is_some()).collect();
-    let is_away = !users.is_empty() && users.iter().all(|host| host.report.broker_unreachable);
-    Ok(is_away.then(|| "It is waiting for the broker, which no host can reach; see `waybill doctor`.".to_owned()))
 }
 
 impl Returned {

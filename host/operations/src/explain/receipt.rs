@@ -10,6 +10,7 @@ use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::Proof;
 use waybill_rules::zone::Zone;
 use waybill_store::answers::summaries::Standing;
+use waybill_store::rows::of_job::AmountSum;
 use waybill_store::{AttemptEvent, Timestamp};
 
 use super::Record;
@@ -49,6 +50,9 @@ pub struct DeliveryReceipt {
     pub path: Option<String>,
     pub file: Option<String>,
     pub rows: Option<u64>,
+    /// The sums of the amounts in the file, if its query names an amount.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sums: Vec<AmountSum>,
     pub bytes: Option<u64>,
     pub sha256: Option<String>,
     /// The code of the conclusion that completed the job, or `person`. Null once the job's history is purged.
@@ -107,6 +111,7 @@ impl DeliveryReceipt {
             path: sending.as_ref().and_then(Sending::path),
             file: file.map(|file| file.name.clone()),
             rows,
+            sums: record.rows.iter().filter(|_| job.id == record.job.id).flat_map(|rows| rows.sums.clone()).collect(),
             bytes: file.map(|file| file.bytes),
             sha256: file.map(|file| file.sha256.to_string()),
             proof: proof.map(str::to_owned),
@@ -137,6 +142,7 @@ impl DeliveryReceipt {
             ("Server", self.server.clone()),
             ("File", self.path.clone().or(self.file.as_ref().map(|file| bounded(file, NAME)))),
             ("Rows", self.rows.map(grouped)),
+            ("Amount", crate::row_words::sums(&self.sums)),
             ("Size", self.bytes.map(|bytes| counted(bytes, "byte"))),
             ("SHA-256", self.sha256.clone()),
             ("Evidence", self.evidence.clone()),

@@ -16,6 +16,7 @@ pub struct ApprovalRequest {
     pub by: String,
     /// A token or a sign-in proves that name.
     pub is_identified: bool,
+    pub token: Option<uuid::Uuid>,
     pub is_approver: bool,
     pub is_operator: bool,
     /// As it was typed.
@@ -55,8 +56,14 @@ async fn approve_kept_file(
     request: &ApprovalRequest,
     checksum: Option<Sha256>,
 ) -> Result<String, OperationError> {
-    let written =
-        kept_files::approve(pool, job.id, &request.by, request.is_identified && request.is_approver, checksum);
+    let written = kept_files::approve(
+        pool,
+        job.id,
+        &request.by,
+        request.is_identified && request.is_approver,
+        checksum,
+        request.token,
+    );
     let set = conditions.set.as_ref();
     Err(match written.await.map_err(|error| OperationError::of_write(error, Action::Explain(job)))? {
         Approval::Approved => {
@@ -83,6 +90,11 @@ async fn approve_kept_file(
                 "{} has created or edited a job of this delivery, under this or a similar name. Somebody else must approve it.",
                 request.by
             ),
+        ),
+        Approval::TokenFromAuthor => forbidden(
+            "TokenFromAuthor",
+            "Your token goes back to somebody who has created or edited this job, and the destination has \
+             `independent_approver`. Sign in with your company's account, or ask an admin who creates no jobs for a token.",
         ),
         Approval::ChecksumMissing => {
             let message = Message::new(

@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 use waybill_rules::job::status::EventKind;
-use waybill_store::{self as store, Decision, Pool, StoreError};
+use waybill_store::{self as store, OutcomeDecision, Pool, StoreError};
 
 use super::read::record;
 use crate::action::{JobRef, Outcome};
@@ -25,7 +25,7 @@ pub struct DecisionRequest {
 pub struct PendingDecision {
     pub record: explain::Record,
     pub attempt: Uuid,
-    pub(super) decision: Decision,
+    pub(super) decision: OutcomeDecision,
 }
 
 impl PendingDecision {
@@ -49,7 +49,7 @@ pub async fn prepare_decision(
 ) -> Result<PendingDecision, OperationError> {
     let record = record(pool, job).await?;
     super::read::require_history(pool, &record.job).await?;
-    let decision = Decision::new(&request.by, &request.reason, &request.evidence).map_err(|missing| {
+    let decision = OutcomeDecision::new(&request.by, &request.reason, &request.evidence).map_err(|missing| {
         OperationError::conflict("WordsMissing", Message::new(words::sentence(&missing.to_string())))
     })?;
     // A restore may have erased the attempt that delivered a held job. The nil id stands for that attempt.

@@ -5,6 +5,7 @@ use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::FileTerms;
+use waybill_rules::schedule::PERIOD;
 use waybill_store::{self as store, Edit, Pool, TermsEdit, Write};
 
 use super::read::{find, not_found};
@@ -66,6 +67,12 @@ pub async fn edit(pool: &Pool, target: JobRef, request: EditRequest) -> Result<(
         let text =
             "The job sends files that are built already, so it cannot be changed. If they must not leave, cancel it: ";
         return Err(OperationError::conflict("NotChanged", Message::new(text).action(Action::Cancel(target))));
+    }
+    if (destination != job.destination || PERIOD.iter().any(|bound| terms.scope.get(bound) != job.scope.get(bound)))
+        && store::scheduled_jobs::is_scheduled(pool, job.id).await?
+    {
+        let text = "This job exports one period of a schedule, which would then be in no file; nothing was changed. Keep its destination, period_start and period_end. To send another period, create another job.";
+        return Err(OperationError::conflict("NotChanged", Message::new(text)));
     }
     if destination != job.destination
         && job.replaces.is_none()

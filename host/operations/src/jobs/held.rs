@@ -2,7 +2,7 @@
 
 use waybill_bundle::Manifest;
 use waybill_remote::{RemoteError, Session, SessionLimits};
-use waybill_rules::api::{ApiTerms, Route};
+use waybill_rules::api::{ApiTerms, PartnerRoute};
 use waybill_rules::job::contract::Acknowledgment;
 use waybill_rules::job::delivery_key::partner_key;
 use waybill_rules::job::facts::Found;
@@ -114,7 +114,7 @@ async fn ask_api(
     key: &str,
     is_only_user: bool,
 ) -> Result<NamesFound, RemoteError> {
-    let needs_name = api.status.iter().flat_map(Route::placeholders).any(|placeholder| placeholder == "name");
+    let needs_name = api.status.iter().flat_map(PartnerRoute::placeholders).any(|placeholder| placeholder == "name");
     if name.is_none() && needs_name && pattern.to_string().contains('*') {
         let why = format!("the status route needs the final name, and only the plugin knows what {pattern} stands for");
         return Err(RemoteError::NotSent { why });

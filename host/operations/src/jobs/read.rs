@@ -10,12 +10,12 @@ use waybill_store::{self as store, AttemptEvent, JobFilter, Pool, Timestamp};
 
 use super::kept::summary::KeptFileSummary;
 use super::search;
-use super::waiting::{Waits, wait_of};
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::explain::alert::Alert;
 use crate::message::Message;
 use crate::standing::Standings;
+use crate::waiting::{WaitReader, first_sentence, waits_of};
 use crate::{destinations, explain, times, words};
 
 /// A job's current state and terms.
@@ -28,7 +28,7 @@ pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError
             .await?
             .map(|state| state.name)
             .unwrap_or_default(),
-        reason: wait_of(pool, &job).await?.map(|wait| wait.sentence).or(own.reason),
+        reason: first_sentence(waits_of(pool, &job).await?).or(own.reason),
         awaits_standing_order: family.pending_order().is_some() && family.latest() == Some(job.id),
         delivery: Some(explain::Delivery::of(&job, &family)),
         ..own
@@ -142,14 +142,14 @@ async fn summaries(pool: &Pool, found: &[Job]) -> Result<Vec<JobSummary>, Operat
     let events = store::events_of_jobs(pool, &concluded).await?;
     let standings = Standings::read(pool, &concluded).await?;
     let circumstances = store::circumstances_of(pool, &all).await?;
-    let (mut jobs, mut waits) = (Vec::new(), Waits::default());
+    let (mut jobs, mut waits) = (Vec::new(), WaitReader::default());
     for job in found {
         let events = events.get(&job.id).map_or(&[][..], Vec::as_slice);
         let mut summary =
             JobSummary { awaits_standing_order: awaiting.contains(&job.id), ..JobSummary::of(job, events) };
         if let Some(around) = circumstances.iter().find(|around| around.job == job.id) {
             summary.destination_name.clone_from(&around.destination_name);
-            summary.reason = waits.of(pool, job, around).await?.map(|wait| wait.sentence).or(summary.reason);
+            summary.reason = first_sentence(waits.read(pool, job, around).await?).or(summary.reason);
         }
         summary.standing = standings.of(job.id);
         if noteworthy.contains(&job.id) {

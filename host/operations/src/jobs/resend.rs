@@ -12,7 +12,7 @@ use waybill_store::kept_files::{self, NewResend, ResendOutcome};
 use waybill_store::{self as store, Pool};
 
 use super::read::find;
-use crate::action::{Action, JobRef};
+use crate::action::{Action, Input, JobRef};
 use crate::error::OperationError;
 use crate::explain::Family;
 use crate::message::Message;
@@ -26,6 +26,8 @@ pub struct ResendRequest {
     pub name: Option<String>,
     /// The name of the one file of a set that is sent again.
     pub file: Option<String>,
+    /// Send it although the partner has accepted a part of the first copy.
+    pub anyway: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -66,19 +68,20 @@ pub async fn resend(
     };
     let standings = Standings::read(pool, &[job.id]).await?;
     let standing = standings.of(job.id).filter(|standing| standing.result == Some(AnswerResult::PartlyAccepted));
-    let warning = standing.map_or_else(String::new, |standing| {
-        format!(
-            " Warning: the partner has already processed the first copy ({}), and may now process the accepted rows twice. Unless \
-             they have asked for the whole file, cancel this job at once, and send only the refused rows.",
+    if let Some(standing) = standing.filter(|_| !request.anyway) {
+        let text = format!(
+            "Nothing was created. The partner has already processed the first copy ({}), and may process the accepted rows twice. \
+             Send only the refused rows. If they have asked for the whole file, repeat this with ",
             standing.summary
-        )
-    });
+        );
+        return Err(OperationError::conflict("PartlyAccepted", Message::new(text).input(Input::Anyway).text(".")));
+    }
     let new = NewResend { id: Uuid::now_v7(), of: job.id, by: request.by, reason: request.reason, name, whole_set };
     let written = kept_files::create_resend(pool, &new).await;
     let (outcome, about) = written.map_err(|error| OperationError::of_write(error, Action::Explain((&job).into())))?;
     let about = JobRef { tenant: job.tenant, id: about };
     let (code, text) = match outcome {
-        ResendOutcome::Created => return describe(pool, about).await.map(|(resend, said)| (resend, said + &warning)),
+        ResendOutcome::Created => return describe(pool, about).await,
         ResendOutcome::NotDelivered => (
             "NotDelivered",
             "Only a delivered file can be sent again. One that was not delivered needs a replacement. Nothing was created.",

@@ -11,7 +11,7 @@ use waybill_store::hosts::{self, HostRole};
 use waybill_store::owed::findings::{self, RecordedFinding};
 use waybill_store::owed::problems::{self, FileState, Problem};
 
-use super::day::{best_cause, causes_of, needs_cause};
+use super::day::{best_cause, causes_of, needs_cause, owed_rows};
 use crate::error::OperationError;
 use crate::standing::{self, Standings};
 
@@ -19,7 +19,7 @@ use crate::standing::{self, Standings};
 const MOST_OF_A_STATE: u16 = 50;
 
 /// The kinds of concerns, the most urgent first, each with its heading and what it means.
-pub const CONCERNS: [(&str, &str, &str); 15] = [
+pub const CONCERNS: [(&str, &str, &str); 21] = [
     ("unknown_outcomes", "Outcome unknown", "The partner may or may not have this file."),
     ("unclear_answer", "Unclear answer", "This file of the partner counts for no delivery. It may be a refusal."),
     ("answer_needs_person", "Answer needs a person", "It is tied to no job, or only in part. It may be a refusal."),
@@ -31,6 +31,20 @@ pub const CONCERNS: [(&str, &str, &str); 15] = [
     ("small_export", "Needs approval", "The export is empty, or much smaller than expected."),
     ("serial_held", "Numbers wait", "After the restore, somebody must state the last one."),
     ("rows_held", "Rows wait", "Somebody must skip the rows that have left, and confirm the record."),
+    (
+        "rows_question",
+        "Jobs wait",
+        "The record of rows rests on something that has changed. Somebody must answer a question.",
+    ),
+    (
+        "rows_missed",
+        "Rows owed",
+        "No run would take these rows. Somebody must send them or write them off, after a balance.",
+    ),
+    ("rows_without_job", "Rows owed", "They wait for a next file, and no job with their parameters has come."),
+    ("rows_limited", "Rows cut off", "The query's LIMIT may keep rows from ever leaving."),
+    ("source_behind", "Source lags", "Newer rows cannot leave until the replica has caught up."),
+    ("balance_failed", "Not balanced", "Rows may be missed unnoticed until a balance succeeds."),
     ("standing_order_held", "Order waits", "After the restore, somebody must give it again."),
     ("unknown_file", "Unknown file", "It blocks every delivery until it is adopted or removed."),
     ("name_taken", "Name is taken", "It has waited for over an hour for the partner to take our previous file."),
@@ -65,7 +79,7 @@ pub async fn read(
 ) -> Result<Attention, OperationError> {
     let (mut owed, mut concerns, hosts) = tokio::try_join!(
         problems::list(pool, tenants, destinations, MOST_OF_A_STATE),
-        health::concerns(pool, tenants, destinations),
+        health::concerns(pool, tenants, destinations, Some(MOST_OF_A_STATE)),
         hosts::list(pool)
     )?;
     fill_in_causes(pool, &mut owed.listed).await?;
@@ -97,6 +111,7 @@ pub(crate) async fn fill_in_causes(pool: &Pool, listed: &mut [Problem]) -> Resul
     let standings = Standings::read(pool, &answered).await?;
     causes.extend(answered.iter().filter_map(|job| Some((*job, standing::sentences(&standings.of(*job)?)))));
     for one in listed {
+        one.why = owed_rows(pool, one.state, one.job).await?.or(one.why.take());
         one.why = best_cause(one.state, one.why.take(), one.job.and_then(|job| causes.get(&job)));
     }
     Ok(())
@@ -115,25 +130,33 @@ pub fn as_concerns(listed: &[Problem]) -> Vec<Concern> {
             why: problem.why.clone(),
             answer: None,
         };
-        let kind = match problem.state {
-            FileState::Contradicted => Some("contradiction"),
-            FileState::RowsRefused => Some("rows_refused"),
-            FileState::Failed | FileState::Rejected | FileState::Replacing => Some("undelivered"),
-            FileState::Missing => Some("missing_file"),
-            // Unknown outcomes are concerns job by job, and an overdue file has missed its deadline.
-            FileState::Unknown
-            | FileState::Overdue
-            | FileState::Sending
-            | FileState::Waiting
-            | FileState::Planned
-            | FileState::Delivered
-            | FileState::NothingToSend
-            | FileState::Dismissed
-            | FileState::Canceled => None,
-        };
+        let kind = check_of(problem.state);
         kind.into_iter().chain(problem.late.then_some("deadline_missed")).map(concern).collect::<Vec<_>>()
     };
     listed.iter().flat_map(of_problem).collect()
+}
+
+/// The doctor's check that lists the files in this state.
+pub(crate) const fn check_of(state: FileState) -> Option<&'static str> {
+    match state {
+        FileState::Contradicted => Some("contradiction"),
+        FileState::RowsRefused => Some("rows_refused"),
+        FileState::RowsOwed => Some("rows_owed"),
+        FileState::Failed | FileState::Rejected | FileState::Replacing => Some("undelivered"),
+        FileState::Missing => Some("missing_file"),
+        // Unknown outcomes are concerns job by job, and an overdue file has missed its deadline.
+        FileState::Unknown
+        | FileState::Overdue
+        | FileState::Sending
+        | FileState::Waiting
+        | FileState::Planned
+        | FileState::RowsToFollow
+        | FileState::RowsSettled
+        | FileState::Delivered
+        | FileState::NothingToSend
+        | FileState::Dismissed
+        | FileState::Canceled => None,
+    }
 }
 
 /// All concerns and problems of these tenants and destinations, at most 50 of each kind.
@@ -144,5 +167,5 @@ pub async fn all_concerns(
 ) -> Result<Vec<Concern>, OperationError> {
     let mut listed = problems::list(pool, tenants, destinations, MOST_OF_A_STATE).await?.listed;
     fill_in_causes(pool, &mut listed).await?;
-    Ok([as_concerns(&listed), health::concerns(pool, tenants, destinations).await?].concat())
+    Ok([as_concerns(&listed), health::concerns(pool, tenants, destinations, Some(MOST_OF_A_STATE)).await?].concat())
 }

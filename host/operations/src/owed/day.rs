@@ -188,6 +188,7 @@ async fn fill_in_causes(pool: &Pool, tenant: Uuid, files: &mut [DueFile]) -> Res
         files.iter().filter(|file| needs_cause(file.state, file.why.as_deref())).filter_map(|file| file.job).collect();
     let causes = causes_of(pool, tenant, &asked).await?;
     for file in files {
+        file.why = owed_rows(pool, file.state, file.job).await?.or(file.why.take());
         file.why = best_cause(file.state, file.why.take(), file.job.and_then(|job| causes.get(&job)));
     }
     Ok(())
@@ -200,7 +201,10 @@ pub(super) fn needs_cause(state: FileState, recorded: Option<&str>) -> bool {
         FileState::Contradicted | FileState::Unknown | FileState::Failed | FileState::Rejected => {
             recorded.is_none_or(|cause| cause == PLUGIN_ERROR)
         }
-        FileState::RowsRefused
+        FileState::RowsOwed
+        | FileState::RowsToFollow
+        | FileState::RowsSettled
+        | FileState::RowsRefused
         | FileState::Missing
         | FileState::Sending
         | FileState::Planned
@@ -209,6 +213,17 @@ pub(super) fn needs_cause(state: FileState, recorded: Option<&str>) -> bool {
         | FileState::Dismissed
         | FileState::Canceled => false,
     }
+}
+
+/// The rows that a delivery owes now. They may be fewer than when its problem was announced.
+pub(super) async fn owed_rows(
+    pool: &Pool,
+    state: FileState,
+    job: Option<Uuid>,
+) -> Result<Option<String>, waybill_store::StoreError> {
+    let Some(job) = job.filter(|_| state == FileState::RowsOwed) else { return Ok(None) };
+    let owed = waybill_store::rows::of_job::read(pool, job).await?.owed;
+    Ok(Some(crate::explain::owed_by_delivery(&owed).join(" ")).filter(|text| !text.is_empty()))
 }
 
 pub(super) async fn causes_of(

@@ -15,7 +15,7 @@ pub struct OneDismissal {
     /// The job or the expected file, as it was named.
     pub job: String,
     pub delivery_key: Option<String>,
-    /// `Dismissed`, `NothingToDismiss`, `OutcomeUnknown`, `AnotherJob`, or the code of a refusal such as `NotFound`.
+    /// `Dismissed`, `NothingToDismiss`, `OutcomeUnknown`, `AnotherJob`, `RowsOwed`, or the code of a refusal such as `NotFound`.
     pub outcome: String,
     pub sentence: String,
 }
@@ -53,12 +53,17 @@ pub async fn dismiss(
         }
         Err(error) => return Err(error),
     };
+    if let Some(job) = store::find_tenant_job(pool, tenant, id).await?
+        && let Some(why) = jobs::undecided_rows(pool, &job).await?
+    {
+        return Ok(answer(Some(job.delivery_key), "RowsOwed", command_line::message(&why)));
+    }
     let done = problems::dismiss(pool, tenant, id, person, reason).await?;
     let key = store::find_tenant_job(pool, tenant, done.found_job.unwrap_or(id)).await?.map(|job| job.delivery_key);
     let (outcome, sentence) = match (done.outcome, done.found_state) {
         (DismissalOutcome::Dismissed, Some(FileState::Overdue | FileState::Replacing)) => (
             "Dismissed",
-            "It no longer needs a person. Dismissing cancels nothing, so its file may still be sent.".to_owned(),
+            "It no longer needs a person. Dismissing cancels nothing, so its file may still be sent. To stop that, use `waybill job give-up`.".to_owned(),
         ),
         (DismissalOutcome::Dismissed, Some(FileState::RowsRefused)) => {
             ("Dismissed", "It no longer needs a person. Dismissing releases no row, and sends nothing.".to_owned())
@@ -74,6 +79,10 @@ pub async fn dismiss(
             ("NotFound", "The tenant has no such job, and no missing file with this id.".to_owned())
         }
         (DismissalOutcome::NothingToDismiss, _) => ("NothingToDismiss", "It does not need a person.".to_owned()),
+        (DismissalOutcome::RowsOwed, _) => (
+            "RowsOwed",
+            "Rows that it found are owed. Say what becomes of them with `waybill job give-up`.".to_owned(),
+        ),
         (DismissalOutcome::OutcomeUnknown, _) => (
             "OutcomeUnknown",
             "The partner may have this file, so it cannot be dismissed. Ask them, and settle its outcome.".to_owned(),

@@ -11,9 +11,10 @@ pub use waybill_store::owed::problems::FileState;
 use crate::words::counted;
 
 /// The states of a file that should be at the partner, and is not known to be there and in order.
-pub const WENT_WRONG: [FileState; 8] = [
+pub const WENT_WRONG: [FileState; 9] = [
     FileState::Contradicted,
     FileState::RowsRefused,
+    FileState::RowsOwed,
     FileState::Unknown,
     FileState::Failed,
     FileState::Rejected,
@@ -21,12 +22,15 @@ pub const WENT_WRONG: [FileState; 8] = [
     FileState::Overdue,
     FileState::Replacing,
 ];
-const TO_COME: [FileState; 3] = [FileState::Sending, FileState::Waiting, FileState::Planned];
+const TO_COME: [FileState; 4] = [FileState::RowsToFollow, FileState::Sending, FileState::Waiting, FileState::Planned];
 
 pub const fn label(state: FileState) -> &'static str {
     match state {
         FileState::Contradicted => "Disputed",
         FileState::RowsRefused => "Rows refused",
+        FileState::RowsOwed => "Rows owed",
+        FileState::RowsToFollow => "Rows to follow",
+        FileState::RowsSettled => "Rows settled",
         FileState::Unknown => "Outcome unknown",
         FileState::Failed => "Failed",
         FileState::Rejected => "Rejected",
@@ -48,6 +52,9 @@ pub(super) const fn general_cause(state: FileState) -> Option<&'static str> {
     match state {
         FileState::Contradicted => Some("New evidence speaks against its recorded outcome."),
         FileState::RowsRefused => Some("The partner has the file, and refused some of its rows."),
+        FileState::RowsOwed => Some("Rows that it found are owed, and do not leave by themselves."),
+        FileState::RowsToFollow => Some("Rows that it found are owed, and go into a later file."),
+        FileState::RowsSettled => Some("Each of its rows has arrived in another file, or was written off."),
         FileState::Unknown => Some("The partner may or may not have this file."),
         FileState::Missing => Some("No job was created for it."),
         FileState::Overdue => Some("It was not delivered by its deadline."),
@@ -95,7 +102,7 @@ impl Tally<'_> {
             Verdict::WentWrong
         } else if self.count(&TO_COME) > 0 {
             Verdict::Unfinished
-        } else if self.count(&[FileState::Delivered, FileState::NothingToSend]) > 0 {
+        } else if self.count(&[FileState::Delivered, FileState::RowsSettled, FileState::NothingToSend]) > 0 {
             Verdict::Delivered
         } else {
             Verdict::NothingSent
@@ -105,7 +112,7 @@ impl Tally<'_> {
     /// The day in one sentence. `more_to_come` says that not all planned files were counted.
     pub fn headline(&self, more_to_come: bool) -> String {
         let (all, delivered) = (self.0.values().sum::<u32>(), self.count(&[FileState::Delivered]));
-        let (wrong, to_come) = (self.count(&WENT_WRONG), self.count(&TO_COME));
+        let (wrong, to_come) = (self.count(&WENT_WRONG), self.count(&TO_COME) - self.count(&[FileState::RowsToFollow]));
         let be = |count| if count == 1 { "is" } else { "are" };
         match (all, delivered) {
             (0, _) => return "No file is due.".to_owned(),
@@ -118,6 +125,8 @@ impl Tally<'_> {
             (wrong, "", "went wrong".to_owned()),
             (delivered, "", format!("{} delivered", be(delivered))),
             (to_come, at_least, format!("{} still to come", be(to_come))),
+            (self.count(&[FileState::RowsToFollow]), "", "left rows for a later file".to_owned()),
+            (self.count(&[FileState::RowsSettled]), "", "had rows that were settled later".to_owned()),
             (self.count(&[FileState::NothingToSend]), "", "had nothing to send".to_owned()),
             (self.count(&[FileState::Dismissed]), "", format!("{} dismissed", be(self.count(&[FileState::Dismissed])))),
             (self.count(&[FileState::Canceled]), "", format!("{} canceled", be(self.count(&[FileState::Canceled])))),

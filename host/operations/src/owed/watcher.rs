@@ -86,6 +86,9 @@ impl Watcher {
                 let standing = Standings::read(&self.pool, &[job.id]).await?.of(job.id);
                 standing.map(|standing| format!("The partner's answer: {}. {NOT_AGAIN}", standing.summary))
             }
+            (Some(job), _) if problem.state == FileState::RowsOwed => {
+                super::day::owed_rows(&self.pool, problem.state, Some(job.id)).await?
+            }
             (Some(job), _) => {
                 let of_job = explain::cause_without_values(job, &store::events_of(&self.pool, job.id).await?);
                 let against = problem.contradiction.clone().filter(|_| problem.state == FileState::Contradicted);

@@ -200,11 +200,17 @@ pub async fn preview(
     let numbered = destination.for_job(JobInputs { serial: trial.serial, file: None });
     let rows = PreviewedRows::read(trial.pool.as_ref(), destination, &job.scope).await?;
     let (rows_wait, has_other_row_rules, filter) = (rows.waits, rows.has_other_rules, rows.into_filter(&spool));
-    let numbered = filter.as_ref().map(|filter| filter.apply(&numbered)).unwrap_or(numbered);
-    let building = build_preview(bundle, &numbered, &job, &spool, own_limit.min(MOST_MIB << 20));
-    let built = bounded("the file was not built", building)
-        .await?
-        .map_err(|error| not_built(&filter.iter().fold(error, |error, filter| filter.cause(error)), own_limit))?;
+    let build = |from| {
+        let (job, spool) = (&job, &spool);
+        Box::pin(async move { build_preview(bundle, &from, job, spool, own_limit.min(MOST_MIB << 20)).await })
+    };
+    let building = Box::pin(async {
+        match &filter {
+            Some(filter) => filter.build(&numbered, std::time::Duration::from_secs(15), build).await,
+            None => build(numbered.clone()).await,
+        }
+    });
+    let built = bounded("the file was not built", building).await?.map_err(|error| not_built(&error, own_limit))?;
     let withheld_rows = filter.map(|filter| {
         version.rows.queries.keys().map(|name| filter.progress(name)).map(|one| u64::from(one.read - one.taken)).sum()
     });

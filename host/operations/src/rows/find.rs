@@ -86,7 +86,7 @@ pub async fn find(
     let entries = if digests.is_empty() { Vec::new() } else { records::entries(pool, &digests).await? };
     let destinations = if entries.is_empty() { Vec::new() } else { store::destinations_of(pool, tenant).await? };
     let mut found = Vec::new();
-    for ((record, key), digest) in fitting.iter().zip(digests) {
+    for ((record, key), digest) in fitting.iter().zip(digests.iter().copied()) {
         let name = destinations.iter().find(|one| one.id == record.destination).map_or("", |one| &one.name);
         let own: Vec<_> = entries.iter().filter(|entry| entry.key == digest).collect();
         let mut verdicts = HashMap::new();
@@ -97,6 +97,10 @@ pub async fn find(
         found.extend(told(record, name, key, &own, &verdicts));
     }
     found.sort_by_key(|row| row.is_retired);
+    if found.is_empty() && !digests.is_empty() && store::rows::decisions::knows_any(pool, &digests).await? {
+        let text = "The row is owed, and no file has carried it. `waybill row owed` says why.";
+        return Err(OperationError::not_found("NoSuchRow", Message::new(text)));
+    }
     if found.is_empty() { Err(not_found(&all, !fitting.is_empty())) } else { Ok(found) }
 }
 
@@ -154,7 +158,9 @@ fn told(
         sentences.push(format!("It was delivered {} in all.", counted(deliveries as u64, "time")));
     }
     sentences.extend((main + 1 < history.len()).then(|| format!("Since then: {}", latest.sentence)));
-    sentences.extend(record.is_retired.then(|| "The query no longer has this row_key.".to_owned()));
+    sentences.extend(record.is_retired.then(|| {
+        "This record is no longer in use, because the row_key, the source or the receiver has changed.".to_owned()
+    }));
     for event in &mut history {
         let Some(verdict) = event.job.and_then(|job| verdicts.get(&job)) else { continue };
         event.sentence.extend(verdict_in_words(verdict).map(|words| format!(" {words}")));
@@ -235,7 +241,7 @@ fn carried(carrier: &Carrier) -> RowEvent {
 fn decided(state: RowState, decision: &RowDecision) -> RowEvent {
     let RowDecision { by, reason, at, .. } = decision;
     let sentence = if state == RowState::Skipped {
-        format!("It was skipped by {by}, and so counts as sent: “{reason}”.")
+        format!("It was skipped by {by}, and so counts as sent or written off: “{reason}”.")
     } else {
         format!("It was released by {by}, to leave again: “{reason}”.")
     };

@@ -45,10 +45,21 @@ pub(super) fn typed(row_key: &[String], words: &[String]) -> Option<Key> {
 
 /// Reads the words as one key after another.
 pub(super) fn all_typed(row_key: &[String], words: &[String]) -> Result<Vec<Key>, OperationError> {
+    require_few_enough(words.len() / row_key.len().max(1))?;
     let keys: Option<_> = words.chunks(row_key.len().max(1)).map(|words| typed(row_key, words)).collect();
     keys.ok_or_else(|| {
         OperationError::invalid(format!("give one value for each column of a key: {}", row_key.join(", ")))
     })
+}
+
+pub(super) fn require_few_enough(keys: usize) -> Result<(), OperationError> {
+    if keys <= MOST_KEYS {
+        return Ok(());
+    }
+    Err(OperationError::invalid(format!(
+        "the request names more than {} keys, so split it; nothing was done",
+        grouped(MOST_KEYS as u64)
+    )))
 }
 
 /// Reads one key from each line. If the first line names the key's columns, the file may have other columns too.
@@ -73,6 +84,16 @@ pub(super) fn in_file(row_key: &[String], text: &str) -> Result<Vec<Key>, Operat
         Some((separator, row_key.iter().map(place).collect::<Option<Vec<_>>>()?, header.len()))
     });
     let has_header = with_header.is_some();
+    // Whole lines of a table would be taken for keys. A key that has a separator itself can stand under a header.
+    let is_table =
+        |separator| lines(separator).take(20).filter(|line| line.as_ref().is_ok_and(|line| line.len() > 1)).count() > 1;
+    if !has_header && row_key.len() == 1 && SEPARATORS.into_iter().any(is_table) {
+        let line = crate::words::bounded(text.trim_start().lines().next().unwrap_or_default(), 80);
+        return Err(refuse(format!(
+            "has several columns, and its first line (“{line}”) does not name the key's column; begin it with a header that calls that column {}",
+            row_key.join(", ")
+        )));
+    }
     let (separator, places, width) = with_header.unwrap_or_else(|| {
         let fitting = SEPARATORS.into_iter().find(|one| row_key.len() > 1 && first(*one).len() == row_key.len());
         (fitting.unwrap_or(NO_SEPARATOR), (0..row_key.len()).collect(), row_key.len())

@@ -1,10 +1,12 @@
 //! Which record a person means, and a person's word that the records are complete.
 
 use uuid::Uuid;
+use waybill_rules::rows::{RowsWait, SendRule};
 use waybill_store::Pool;
-use waybill_store::rows::decisions;
 use waybill_store::rows::records::{self, Record};
+use waybill_store::rows::{decisions, owed};
 
+use crate::action::Input;
 use crate::error::OperationError;
 use crate::message::Message;
 
@@ -50,11 +52,80 @@ fn names(records: &[Record]) -> String {
     records.iter().map(|record| record.query.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-/// Records that the destination's records lack no row that has left. Returns whether its jobs had waited for that.
-pub async fn confirm(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<bool, OperationError> {
-    records_in_force(pool, tenant, destination, None).await?;
-    let has_waited = records::wait_of(pool, destination).await?.is_some();
-    if decisions::confirm(pool, destination).await? { Ok(has_waited) } else { Err(held()) }
+pub struct ConfirmRequest {
+    /// The answer, if jobs wait for a question.
+    pub is_yes: Option<bool>,
+    /// Confirm although a delivery is known whose rows the record lacks.
+    pub anyway: bool,
+    pub by: String,
+    pub reason: String,
+}
+
+/// Ends the wait of the destination's jobs, and says what follows from that. `None` if they did not wait.
+pub async fn confirm(
+    pool: &Pool,
+    tenant: Uuid,
+    destination: Uuid,
+    request: &ConfirmRequest,
+) -> Result<Option<String>, OperationError> {
+    let in_force = records_in_force(pool, tenant, destination, None).await?;
+    let wait = records::wait_of(pool, destination).await?;
+    let mut said = match (wait, request.is_yes) {
+        (Some(question), Some(is_yes)) if question.is_question() => {
+            if !decisions::answer(pool, destination, question, is_yes, &request.by, &request.reason).await? {
+                return Err(OperationError::try_again(
+                    "Busy",
+                    Message::new("The question has just changed. Nothing was recorded."),
+                ));
+            }
+            if is_yes {
+                "Rows that have left before stay withheld."
+            } else {
+                "Every row that is not on record for this receiver and this source leaves, if the query returns it."
+            }
+            .to_owned()
+        }
+        (Some(wait), is_yes) if wait.is_question() || is_yes.is_some() => {
+            return Err(unanswered(pool, destination, wait).await?);
+        }
+        _ => {
+            let unrecorded = decisions::unrecorded_deliveries(pool, destination).await?;
+            if !unrecorded.is_empty() && !request.anyway {
+                let text = format!(
+                    "Nothing was recorded. These deliveries have arrived, and the record lacks their rows: {}. Add those with `waybill row skip --keys`. If they may arrive twice, repeat this with ",
+                    unrecorded.join(", ")
+                );
+                return Err(OperationError::conflict(
+                    "RowsUnrecorded",
+                    Message::new(text).input(Input::Anyway).text("."),
+                ));
+            }
+            if !decisions::confirm(pool, destination).await? {
+                return Err(held());
+            }
+            "Every row that the record lacks leaves with the next file, if the query returns it.".to_owned()
+        }
+    };
+    if wait == Some(RowsWait::Restored) && in_force.iter().any(|record| record.send == SendRule::Changes) {
+        said += " Under `send = \"changes\"`, every row that the query returns leaves once more, so that the partner has the source's version.";
+    }
+    let next = records::wait_of(pool, destination)
+        .await?
+        .map_or("Jobs no longer wait for the record of rows.", RowsWait::sentence);
+    Ok(wait.map(|_| format!("{said} {next}")))
+}
+
+/// The refusal that says what the destination's jobs wait for.
+pub(super) async fn unanswered(
+    pool: &Pool,
+    destination: Uuid,
+    wait: RowsWait,
+) -> Result<OperationError, OperationError> {
+    let change = owed::summary(pool, destination).await?.change.unwrap_or_default();
+    Ok(OperationError::conflict(
+        "RowsWait",
+        Message::new(format!("Nothing was recorded. {} {change}", wait.sentence()).trim_end()),
+    ))
 }
 
 pub(super) fn held() -> OperationError {

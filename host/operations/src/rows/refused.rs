@@ -8,7 +8,7 @@ use waybill_store::answers::decisions::{self, RefusedRows, ReleaseOutcome};
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::message::Message;
-use crate::standing::{AFTER_A_LOSS, Standings};
+use crate::standing::{AFTER_A_LOSS, Standings, has_accepted};
 use crate::words::counted;
 
 /// Returns how many rows of the job's file or set are released, which is at least one, and what was left out.
@@ -34,7 +34,9 @@ pub(super) async fn release(
 
 fn not_released(done: &RefusedRows) -> Vec<String> {
     let of_file = match done.outcome {
-        ReleaseOutcome::WhollyRefused => Some("The partner refused a whole file, and not single rows of it."),
+        ReleaseOutcome::WhollyRefused => Some(
+            "The partner refused a whole file, and not single rows of it. Release all its rows, by naming only the job.",
+        ),
         ReleaseOutcome::Disputed => {
             Some("The partner has both refused and accepted a file. Ask them what they have processed.")
         }
@@ -55,18 +57,41 @@ fn not_released(done: &RefusedRows) -> Vec<String> {
     of_file.map(str::to_owned).into_iter().chain(of_rows).collect()
 }
 
-/// Refuses to release all rows of a file of which the partner has accepted a part.
+/// Refuses to release all rows of a file of which the partner has accepted a part. Where the answers count no accepted row,
+/// a person who has asked the partner can insist.
 pub(super) async fn require_nothing_accepted(
     pool: &Pool,
     job: JobRef,
     destination: Uuid,
+    anyway: bool,
 ) -> Result<(), OperationError> {
     let standings = Standings::read(pool, &[job.id]).await?;
-    if standings.of_file(job.id).is_none_or(|standing| standing.result != Some(AnswerResult::PartlyAccepted)) {
+    let Some(standing) =
+        standings.of_file(job.id).filter(|standing| standing.result == Some(AnswerResult::PartlyAccepted))
+    else {
+        return Ok(());
+    };
+    let counts_none = standing.accepted_rows.unwrap_or_default() == 0;
+    if counts_none && anyway {
         return Ok(());
     }
-    let text = "Nothing was released. The partner has accepted a part of this file, and would get those rows twice. Name rows by \
-                their keys, or release only the refused ones: ";
+    if !standing.has_rows_to_release {
+        let insist = if counts_none {
+            " If the partner confirms that they have taken nothing, add `--anyway` (in the API, `anyway`)."
+        } else {
+            ""
+        };
+        let text = format!(
+            "Nothing was released. The partner {} a part of this file, and would get those rows twice. Name the rows that they lack by their keys.{insist}",
+            has_accepted(standing)
+        );
+        return Err(OperationError::conflict("PartlyAccepted", Message::new(text)));
+    }
+    let text = format!(
+        "Nothing was released. The partner {} a part of this file, and would get those rows twice. Name rows by \
+                their keys, or release only the refused ones: ",
+        has_accepted(standing)
+    );
     let message = Message::new(text).action(Action::ReleaseRefusedRows { job, destination });
     Err(OperationError::conflict("PartlyAccepted", message))
 }

@@ -33,6 +33,8 @@ pub struct ReleaseRequest<'a> {
     pub job: Option<Uuid>,
     /// Of the job's rows, only those that the partner has refused.
     pub only_refused: bool,
+    /// Release all rows of a file that is refused in part, because the partner confirms that they have taken none.
+    pub anyway: bool,
     /// Who decides, and why. A dry run has none, and writes nothing.
     pub decision: Option<(String, String)>,
 }
@@ -60,7 +62,7 @@ impl ReleasedRows {
         } else {
             format!("Released {rows}.")
         }];
-        sentences.push("A released row leaves with the next file only if the query still returns it.".to_owned());
+        sentences.push("A released row is owed, and leaves with the next file whose query returns it.".to_owned());
         if !self.unknown_deliveries.is_empty() {
             sentences.push(format!(
                 "Some are in a delivery whose outcome is unknown ({}). If it has arrived, the partner gets them twice.",
@@ -88,17 +90,28 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
         (answer.released, answer.left_out) = refused::release(pool, JobRef { tenant, id }, decision).await?;
         return Ok(answer);
     }
+    // The job of a set stands for all its files.
+    let mut files = Vec::from_iter(job);
+    if let Some(job) = job
+        && let Some(set) = waybill_store::job_conditions(pool, job).await?.set.filter(|set| !set.is_member())
+    {
+        files = set.files.iter().map(|file| file.job).collect();
+    }
     match (job, names_no_keys) {
-        (Some(job), true) => {
+        (Some(_), true) => {
             for record in records_in_force(pool, tenant, destination, query).await? {
-                let digests = decisions::keys_in_file(pool, record.id, job).await?;
-                plan.push((record.id, withheld(pool, &request, &digests, &mut answer).await?));
+                let mut digests = Vec::new();
+                for file in &files {
+                    digests.extend(decisions::keys_in_file(pool, record.id, *file).await?);
+                }
+                plan.push((record.id, withheld(pool, tenant, &files, &digests, &mut answer).await?));
             }
         }
         (None, false) => {
             let record = record_in_force(pool, tenant, destination, query).await?;
             let (named, digests) = named_keys(&record, &request)?;
-            let withheld = withheld(pool, &request, &digests, &mut answer).await?;
+            let mut withheld = withheld(pool, tenant, &[], &digests, &mut answer).await?;
+            withheld.extend(decisions::withheld_debts(pool, &digests).await?);
             let others = named.into_iter().zip(digests).filter(|(_, digest)| !withheld.contains(digest));
             answer.not_withheld = others.map(|(key, _)| key).collect();
             plan.push((record.id, withheld));
@@ -117,8 +130,8 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
         };
         return Err(OperationError::not_found("NoSuchRow", Message::new(format!("Nothing was released. {why}"))));
     }
-    if let Some(id) = job {
-        refused::require_nothing_accepted(pool, JobRef { tenant, id }, destination).await?;
+    for id in files {
+        refused::require_nothing_accepted(pool, JobRef { tenant, id }, destination, request.anyway).await?;
     }
     if let Some((by, reason)) = &request.decision {
         for (record, digests) in plan {
@@ -135,31 +148,33 @@ fn named_keys(record: &Record, request: &ReleaseRequest<'_>) -> Result<(Vec<Key>
     if let Some(text) = request.key_file {
         named.extend(keys::in_file(&record.row_key, text)?);
     }
+    keys::require_few_enough(named.len())?;
     let digests = keys::digests(record, &named);
     Ok((named, digests))
 }
 
-/// Those of the rows that count as sent. It refuses if one is in a file that can still leave.
+/// Those of the rows that count as sent, because of these files if any are named. It refuses if one is in a file that can still leave.
 async fn withheld(
     pool: &Pool,
-    request: &ReleaseRequest<'_>,
+    tenant: Uuid,
+    files: &[Uuid],
     digests: &[Uuid],
     answer: &mut ReleasedRows,
 ) -> Result<HashSet<Uuid>, OperationError> {
     let mut withheld = HashSet::new();
     for chunk in digests.chunks(CHUNK_KEYS) {
         for entry in records::entries(pool, chunk).await?.into_iter().filter(|entry| entry.release.is_none()) {
-            if entry.skip.is_some() && request.job.is_none() {
+            if entry.skip.is_some() && files.is_empty() {
                 withheld.insert(entry.key);
             }
             for carrier in entry.carriers {
                 match carrier.fate {
-                    Fate::Pending => return Err(not_left(request.tenant, &carrier)),
+                    Fate::Pending => return Err(not_left(tenant, &carrier)),
                     Fate::Returned => continue,
                     Fate::InDoubt => drop(answer.unknown_deliveries.insert(carrier.delivery_key)),
                     Fate::Arrived => {}
                 }
-                if request.job.is_none_or(|job| job == carrier.job) {
+                if files.is_empty() || files.contains(&carrier.job) {
                     withheld.insert(entry.key);
                 }
             }

@@ -14,7 +14,8 @@ use waybill_store::Pool;
 use waybill_store::rows::records;
 
 use super::keys::SPELLING;
-use super::records::{held, record_in_force};
+use super::records::{held, record_in_force, unanswered};
+use crate::action::Input;
 use crate::error::{OperationError, RefusalKind};
 use crate::job_parameters::require_parameters;
 use crate::message::Message;
@@ -30,6 +31,10 @@ pub struct SkipRequest {
     /// Who decides, and why. A dry run has none, and writes nothing.
     pub decision: Option<(String, String)>,
     pub within: Duration,
+    /// The person's word that every row which the query returns has left.
+    pub all: bool,
+    /// The named keys are recorded even if none of them is known.
+    pub anyway: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -92,9 +97,15 @@ impl SkippedRows {
 }
 
 pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) -> Result<SkippedRows, OperationError> {
-    let SkipRequest { query, scope, only, decision, within } = request;
+    let SkipRequest { query, scope, only, decision, within, all, anyway } = request;
+    let [_, end] = waybill_rules::schedule::PERIOD;
+    let has_own_end = scope.contains_key(end);
     let record = record_in_force(pool, destination.tenant, destination.id, query.as_deref()).await?;
     let mut scope = Trial::read(pool, destination, TrialRequest { scope, ..TrialRequest::default() }).await?.scope;
+    // The next run's period reaches into the future, where nothing has left.
+    if let Some(end) = scope.get_mut(end).filter(|_| !has_own_end && only.is_none()) {
+        *end = destination.rules.time_zone.clone().unwrap_or_default().rfc_3339(waybill_store::clock(pool).await?);
+    }
     let version = destination.version();
     let used: Vec<_> = version.query_parameters.get(&record.query).into_iter().flatten().map(String::as_str).collect();
     let required = version.required_parameters.iter().flatten().filter(|name| used.contains(&name.as_str()));
@@ -105,9 +116,22 @@ pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) 
     let spool = Spool::open(&std::env::temp_dir()).map_err(|error| {
         OperationError::refused(RefusalKind::Unavailable, "Unavailable", Message::new(error.to_string()))
     })?;
-    let awaits_confirmation = records::wait_of(pool, destination.id).await?.is_some();
+    let wait = records::wait_of(pool, destination.id).await?;
+    if let Some(question) = wait.filter(|wait| wait.is_question()) {
+        return Err(unanswered(pool, destination.id, question).await?);
+    }
+    let awaits_confirmation = wait.is_some();
+    if awaits_confirmation
+        && only.is_none()
+        && !all
+        && decision.is_some()
+        && !waybill_store::installation_is_held(pool).await?
+    {
+        let text = "Nothing was recorded. Without keys, a skip also takes the rows that have become due since the last file, and those would never leave. Name the rows that the partner has with `--keys`. If they have every row that the query returns, say so with `--all`.";
+        return Err(OperationError::conflict("KeysNeeded", Message::new(text)));
+    }
     let (dry_run, has_keys) = (decision.is_none(), only.is_some());
-    let skip = Skip { destination, record: &record, scope: &scope, only, decision, within };
+    let skip = Skip { destination, record: &record, scope: &scope, only, decision, within, anyway };
     let counts = Box::pin(skip.run(pool, &spool)).await.map_err(|error| not_skipped(error, within))?;
     Ok(SkippedRows {
         destination: destination.id,
@@ -130,6 +154,13 @@ fn not_skipped(error: SkipError, within: Duration) -> OperationError {
         SkipError::Rows(RowsError::Waits) => held(),
         SkipError::Rows(error) => OperationError::try_again("NotRecorded", message(&error.to_string())),
         SkipError::Query(error) => OperationError::conflict("QueryRefused", message(&error.to_string())),
+        SkipError::NoMatch => {
+            let advice = format!(" {SPELLING} If these are right, repeat this with ");
+            OperationError::conflict(
+                "NoSuchRow",
+                message(&error.to_string()).text(advice).input(Input::Anyway).text("."),
+            )
+        }
         SkipError::Late => {
             let why = format!(
                 "the rows were not read within {}. Choose parameters that select fewer rows. A command that works at the database has more time than one that uses the API",

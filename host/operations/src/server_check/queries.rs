@@ -2,22 +2,43 @@
 //! reached, nothing is known about it, and its jobs return to the queue.
 
 use waybill_remote::{Finding, FindingStatus};
-use waybill_rules::rows::RowRules;
-use waybill_source::{Described, SourceError, key_columns};
+use waybill_rules::rows::{KeyedQuery, RowRules};
+use waybill_source::{Described, Origin, SourceError, key_columns};
 
-/// One finding per query.
-pub fn findings(described: Vec<Described>, rows: &RowRules) -> Vec<Finding> {
-    described.into_iter().map(|one| wrong_key(&one, rows).unwrap_or_else(|| finding(one))).collect()
+/// One finding per query, and one for each thing about it that may lose rows.
+pub fn findings(examined: Vec<(Described, Option<Origin>)>, rows: &RowRules) -> Vec<Finding> {
+    let mut all = Vec::new();
+    for (described, origin) in examined {
+        let about = format!("query {}", described.query);
+        let withholds = rows.queries.get(&described.query).is_some_and(KeyedQuery::withholds);
+        all.push(wrong_key(&described, rows).unwrap_or_else(|| finding(described)));
+        let Some(origin) = origin else { continue };
+        let limit = origin.limit.filter(|_| withholds).map(|limit| {
+            format!("Rows that have left count against its LIMIT {limit}, so others may never leave. Use `max_rows` in its place.")
+        });
+        for warning in waybill_rows::lag_in_words(&origin).into_iter().chain(origin.doubts).chain(limit) {
+            all.push(Finding {
+                about: about.clone(),
+                stands: FindingStatus::Noted,
+                sentence: format!("warning: {warning}"),
+                next: None,
+            });
+        }
+    }
+    all
 }
 
 /// The finding for a query whose columns do not fit its `row_key`.
 fn wrong_key(described: &Described, rows: &RowRules) -> Option<Finding> {
     let (rule, columns) = (rows.queries.get(&described.query)?, described.columns.as_ref().ok()?);
-    let fault = key_columns(&rule.row_key, columns).err()?;
+    let fault = key_columns(&rule.row_key, columns)
+        .err()
+        .map(|fault| fault.to_string())
+        .or_else(|| waybill_plugin::amount_columns(rule, columns).err())?;
     Some(Finding {
         about: format!("query {}", described.query),
         stands: FindingStatus::Contradicts,
-        sentence: fault.to_string(),
+        sentence: fault,
         next: Some("correct the query's `row_key` or `sql` in destinations.toml".to_owned()),
     })
 }

@@ -66,7 +66,7 @@ pub async fn check(
         )
     };
     let _slot = store::SessionSlot::wait(pool, destination.id, Duration::from_mins(1)).await?.ok_or_else(busy)?;
-    let (reached, described) = tokio::join!(reach(destination, manifest), destination.describe_queries(QUERY_WITHIN));
+    let (reached, described) = tokio::join!(reach(destination, manifest), destination.examine_queries(QUERY_WITHIN));
     let recorded = store::keep_check(pool, finished(destination, by, &reached)?).await?;
     let state = store::destination_state(pool, destination.id).await?;
     let folder = if let Reached::Proven { answers, .. } = &reached { answers.clone() } else { None };

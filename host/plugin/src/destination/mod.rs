@@ -6,6 +6,7 @@ pub(crate) mod given_rows;
 pub(crate) mod job_inputs;
 pub(crate) mod open_query;
 pub(crate) mod sealing;
+pub(crate) mod source_watch;
 pub(crate) mod spooled_query;
 
 use std::sync::Arc;
@@ -15,14 +16,14 @@ use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_bundle::{DestinationEntry, DestinationVersion, Manifest, PrivateKey, SINGLE_QUERY_BUILDERS};
-use waybill_remote::{Account, Endpoint};
+use waybill_remote::Account;
 use waybill_rules::answers::AnswerRules;
 use waybill_rules::calendar::DestinationCalendar;
 use waybill_rules::job::model::Digests;
 use waybill_rules::placeholders::PlaceholderValues;
 use waybill_rules::policy::DestinationRules;
 use waybill_rules::{name_values, schedule_warnings};
-use waybill_source::{Described, Queries, Rows, SourceError};
+use waybill_source::{Described, Origin, Queries, Rows, SourceError};
 
 use self::job_inputs::JobInputs;
 use self::open_query::OpenQuery;
@@ -36,9 +37,6 @@ pub struct Destination {
     pub tenant: Uuid,
     /// What people type in place of the tenant's id.
     pub tenant_name: Option<String>,
-    /// `endpoint` and `access` are released fields, and describe only the first three transports. Use [`Self::account`].
-    pub endpoint: Endpoint,
-    pub access: waybill_remote::Access,
     account: Account,
     /// Other accounts of its server see the same files under the same paths.
     shared_names: bool,
@@ -92,17 +90,17 @@ impl Destination {
         let queries = Queries::new(entry.tenant, entry.queries)
             .one_for_each_build(single_query)
             .with_known_parameters(entry.version.query_parameters.clone())
+            .with_row_keys(
+                entry.version.rows.queries.iter().map(|(name, rule)| (name.clone(), rule.row_key.clone())).collect(),
+            )
             .in_time_zone(entry.time_zone)
             .without_tenant(entry.unfiltered_queries)
             .within(manifest.limits.build());
-        let (endpoint, access) = entry.account.to_endpoint();
         Self {
             id: entry.id,
             name: entry.name,
             tenant: entry.tenant,
             tenant_name: entry.tenant_name,
-            endpoint,
-            access,
             account: entry.account,
             shared_names: entry.shared_names,
             settings: entry.settings,
@@ -145,8 +143,7 @@ impl Destination {
     /// Replaces its account, for rehearsals.
     #[must_use]
     pub fn with_account(self, account: Account) -> Self {
-        let (endpoint, access) = account.to_endpoint();
-        Self { endpoint, access, account, ..self }
+        Self { account, ..self }
     }
 
     /// Sets the file that a rehearsal delivers if the bundle has no builder.
@@ -174,13 +171,7 @@ impl Destination {
 
     /// What is needed to open a session with its server.
     pub fn account(&self) -> Account {
-        // A caller of the library may have assigned to the released fields.
-        let (endpoint, access) = self.account.to_endpoint();
-        if endpoint == self.endpoint && access == self.access {
-            self.account.clone()
-        } else {
-            Account::at(&self.endpoint, self.access.clone())
-        }
+        self.account.clone()
     }
 
     pub fn version(&self) -> &DestinationVersion {
@@ -224,6 +215,15 @@ impl Destination {
         }
     }
 
+    /// The account and the folder in which its files arrive. It is stored and compared, so its form never changes.
+    pub fn receiver(&self, manifest: &Manifest) -> String {
+        let (facts, name) = (self.account.facts(), manifest.names.final_name.to_string());
+        let fixed = name.split(['{', '*']).next().and_then(|start| start.rsplit_once('/')).unwrap_or_default().0;
+        let folders: Vec<_> =
+            facts.folder.split('/').chain(fixed.split('/')).filter(|part| !["", "."].contains(part)).collect();
+        format!("{}/{}", facts.address.as_deref().unwrap_or_default(), folders.join("/"))
+    }
+
     /// True if this destination can see the files that were delivered into `name_space`.
     pub fn sees(&self, name_space: &str) -> bool {
         let account = self.account();
@@ -239,6 +239,17 @@ impl Destination {
     /// Asks each query's database for its columns, without running the query. `within` is the time limit for each.
     pub async fn describe_queries(&self, within: Duration) -> Vec<Described> {
         self.source.describe(within).await
+    }
+
+    /// Like [`Self::describe_queries`], with what each query's database says of itself.
+    pub async fn examine_queries(&self, within: Duration) -> Vec<(Described, Option<Origin>)> {
+        self.source.examine(within).await
+    }
+
+    /// A copy whose queries see the same data for as long as it lives.
+    #[must_use]
+    pub fn in_one_snapshot(&self, spool: &waybill_spool::Spool) -> Self {
+        self.clone().with_source(self.source.snapshot_with(spool).unwrap_or_else(|| Arc::clone(&self.source)))
     }
 
     pub async fn open_query(&self, name: &str, parameters: &[(String, String)]) -> Result<Box<dyn Rows>, SourceError> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use waybill_source::{Described, Queries, Rows, SourceError};
+use waybill_source::{Described, Origin, Queries, Rows, SourceError};
 use waybill_spool::Spool;
 
 /// Opens a destination's named queries. A host uses [`Queries`]; rehearsals and tests supply their own rows.
@@ -18,6 +18,12 @@ pub trait OpenQuery: Send + Sync {
     /// Asks the database to describe each query without running it. A source without a database returns nothing.
     fn describe(&self, _within: Duration) -> BoxFuture<'_, Vec<Described>> {
         Box::pin(async { Vec::new() })
+    }
+
+    /// Like [`Self::describe`], with what each query's database says of itself.
+    #[doc(hidden)]
+    fn examine(&self, within: Duration) -> BoxFuture<'_, Vec<(Described, Option<Origin>)>> {
+        Box::pin(async move { self.describe(within).await.into_iter().map(|one| (one, None)).collect() })
     }
 
     /// Returns a copy whose queries share one snapshot, or `None` if the rows never change.
@@ -43,6 +49,10 @@ impl OpenQuery for Queries {
 
     fn describe(&self, within: Duration) -> BoxFuture<'_, Vec<Described>> {
         Queries::describe(self, within)
+    }
+
+    fn examine(&self, within: Duration) -> BoxFuture<'_, Vec<(Described, Option<Origin>)>> {
+        Queries::examine(self, within)
     }
 
     fn snapshot(&self) -> Option<Arc<dyn OpenQuery>> {

@@ -63,6 +63,11 @@ impl SpooledQuery {
 
     /// The destination's queries, of which this one has only these rows.
     pub fn with_rows(&self, rows: Range<u64>) -> Arc<dyn OpenQuery> {
+        self.with_ranges(VecDeque::from([rows]))
+    }
+
+    /// Like [`Self::with_rows`], for several ranges in their order.
+    pub fn with_ranges(&self, rows: VecDeque<Range<u64>>) -> Arc<dyn OpenQuery> {
         Arc::new(PartQueries { query: self.clone(), rows })
     }
 
@@ -124,7 +129,7 @@ impl SpooledQuery {
     }
 
     /// The first rows of the range, as many as one stored batch has. It is empty at the end.
-    async fn batch(&self, rows: Range<u64>, columns: usize) -> Result<Batch, SourceError> {
+    pub async fn batch(&self, rows: Range<u64>, columns: usize) -> Result<Batch, SourceError> {
         if rows.is_empty() {
             return Ok(Batch::default());
         }
@@ -159,7 +164,7 @@ impl SpooledQuery {
 
 struct PartQueries {
     query: SpooledQuery,
-    rows: Range<u64>,
+    rows: VecDeque<Range<u64>>,
 }
 
 impl OpenQuery for PartQueries {
@@ -192,13 +197,19 @@ impl OpenQuery for PartQueries {
 
 struct PartRows {
     query: SpooledQuery,
-    left: Range<u64>,
+    left: VecDeque<Range<u64>>,
 }
 
 impl Batches for PartRows {
     async fn next(&mut self, columns: usize) -> Result<Batch, SourceError> {
-        let batch = self.query.batch(self.left.clone(), columns).await?;
-        self.left.start += (batch.cells.len() / columns.max(1)) as u64;
-        Ok(batch)
+        while let Some(range) = self.left.front_mut() {
+            let batch = self.query.batch(range.clone(), columns).await?;
+            if !batch.cells.is_empty() {
+                range.start += (batch.cells.len() / columns.max(1)) as u64;
+                return Ok(batch);
+            }
+            self.left.pop_front();
+        }
+        Ok(Batch::default())
     }
 }

@@ -3,21 +3,24 @@
 //! Each such query runs once in a build. Its rows are offered to a [`RowTaker`], and the builder sees only those that
 //! were taken, as often as it opens the query. So it needs to know nothing, and its counts and sums are right.
 
+mod bad_rows;
 mod duplicates;
+mod offer;
 mod progress;
 mod stream;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use waybill_rules::rows::DELIVERED_UNTIL;
 use waybill_source::{Rows, SourceError};
 use waybill_spool::Spool;
 
+pub use self::offer::{Amounts, BadRow, FilteredQuery, RowOffer, RowTaker, amount_columns};
 pub use self::progress::QueryProgress;
 use self::stream::Filtering;
-pub use self::stream::{FilteredQuery, RowOffer, RowTaker};
 use crate::destination::Destination;
 use crate::destination::open_query::OpenQuery;
 use crate::destination::spooled_query::SpooledQuery;
@@ -45,9 +48,33 @@ impl RowFilter {
         destination.clone().with_source(Arc::new(queries))
     }
 
+    /// Builds from the rows that the record takes. If the builder fails on some of them, it finds out which.
+    pub async fn build<T, F: Future<Output = Result<T, CallError>>>(
+        &self,
+        destination: &Destination,
+        within: Duration,
+        build: impl Fn(Destination) -> F,
+    ) -> Result<T, CallError> {
+        let only = self.queries.iter().find(|(_, one)| destination.queries.len() == 1 && one.query.rule.withholds());
+        let built = match only {
+            Some((name, filtering)) => {
+                let source = self.apply(&destination.in_one_snapshot(&self.spool)).source;
+                let rows = SpooledQuery::new(name, source, self.spool.clone(), Arc::clone(&self.fault));
+                let build = |ranges| build(destination.clone().with_source(rows.with_ranges(ranges)));
+                bad_rows::Search { filtering, rows: &rows, build }.build_within(within).await
+            }
+            None => build(self.apply(destination)).await,
+        };
+        built.map_err(|error| self.cause(error))
+    }
+
     /// The true cause of a build's failure: a builder learns only that its query has failed.
     pub fn cause(&self, reported: CallError) -> CallError {
         self.fault.get().filter(|_| !matches!(reported, CallError::Stopped)).cloned().unwrap_or(reported)
+    }
+
+    pub fn withholds(&self, query: &str) -> bool {
+        self.queries.get(query).is_some_and(|filtering| filtering.query.rule.withholds())
     }
 
     /// How far the build has read a query.
@@ -76,7 +103,7 @@ impl OpenQuery for FilteredSource {
             // The first of two values counts.
             parameters.push((DELIVERED_UNTIL.to_owned(), filtering.query.delivered_until.clone()));
             let rows = self.source.open(name, &parameters).await?;
-            filtering.start(rows, has_own_start, self.filter.spool.clone())
+            filtering.start(rows, has_own_start, self.filter.spool.clone()).await
         })
     }
 

@@ -11,6 +11,7 @@ pub struct QueryProgress {
     pub has_own_start: bool,
     pub read: u32,
     pub taken: u32,
+    pub(super) limit: Option<u64>,
     /// One bit for each row of the result.
     bits: Vec<u64>,
 }
@@ -24,6 +25,20 @@ impl QueryProgress {
                 *word |= 1 << (position % 64);
                 self.taken += 1;
             }
+        }
+    }
+
+    /// True if the result has as many rows as the query's `LIMIT` allows, so that others may have been cut off.
+    pub fn is_cut_short(&self) -> bool {
+        self.limit == Some(self.read.into())
+    }
+
+    /// Takes back a row, which is counted as the builder got it. The later rows move up.
+    pub(super) fn leave_out(&mut self, row: u64) {
+        let position = self.position_of(row);
+        if let Some(word) = self.bits.get_mut(position as usize / 64) {
+            *word &= !(1 << (position % 64));
+            self.taken -= 1;
         }
     }
 

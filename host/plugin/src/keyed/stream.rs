@@ -5,14 +5,13 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
-use uuid::Uuid;
-use waybill_source::{Batch, KeyFault, RowDigester, RowSecret, Rows, SourceError};
+use waybill_source::{Batch, KeyFault, RowDigester, Rows, SourceError};
 use waybill_spool::{Spool, SpoolError};
 
 use super::duplicates::SeenKeys;
+use super::offer::{FilteredQuery, Layout, RowOffer};
 use super::progress::QueryProgress;
 use crate::destination::batched_rows::{Batches, Shape};
 use crate::sandbox::call_error::CallError;
@@ -25,55 +24,25 @@ const BATCH_BYTES: usize = 96 << 10;
 /// The record counts positions in 31 bits.
 const MOST_ROWS: u32 = 2_000_000_000;
 
-/// Decides which rows leave.
-pub trait RowTaker: Send + Sync {
-    /// Returns the positions of the rows that leave, in any order. An error says why the record could not be asked.
-    fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>>;
-}
-
-/// The digests of consecutive rows of a result.
-#[derive(Debug, Default)]
-pub struct RowOffer {
-    /// The position of the first row, from 0.
-    pub first: u32,
-    pub keys: Vec<Uuid>,
-    /// The digest of each row's values.
-    pub digests: Vec<i64>,
-}
-
-/// What is needed to filter one query.
-pub struct FilteredQuery {
-    pub row_key: Vec<String>,
-    pub secret: RowSecret,
-    /// The value of `:delivered_until`.
-    pub delivered_until: String,
-    pub taker: Arc<dyn RowTaker>,
-}
-
 /// One query during one build.
 pub(super) struct Filtering {
     name: String,
     pub query: FilteredQuery,
+    pub layout: OnceLock<Layout>,
     progress: Mutex<QueryProgress>,
     fault: Arc<OnceLock<CallError>>,
 }
 
-#[derive(Default)]
-struct Chunk {
-    batches: Vec<Batch>,
-    offer: RowOffer,
-}
-
 impl Filtering {
     pub fn new(name: String, query: FilteredQuery, fault: Arc<OnceLock<CallError>>) -> Arc<Self> {
-        Arc::new(Self { name, query, progress: Mutex::default(), fault })
+        Arc::new(Self { name, query, layout: OnceLock::new(), progress: Mutex::default(), fault })
     }
 
     pub fn progress(&self) -> MutexGuard<'_, QueryProgress> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn start(
+    pub async fn start(
         self: &Arc<Self>,
         rows: Box<dyn Rows>,
         has_own_start: bool,
@@ -83,8 +52,19 @@ impl Filtering {
             return Err(self.refuse("it was opened twice, and its rows can be taken only once"));
         }
         self.progress().has_own_start = has_own_start;
-        let digester = RowDigester::new(self.query.secret.clone(), &self.query.row_key, rows.columns())
+        let digester = RowDigester::new(self.query.secret.clone(), &self.query.rule.row_key, rows.columns())
             .map_err(|fault: KeyFault| self.refuse(fault))?;
+        let layout = Layout::of(&self.query.rule, rows.columns()).map_err(|why| self.refuse(why))?;
+        if let Some(origin) = rows.origin().cloned() {
+            let key_type: Vec<_> = layout.key.iter().filter_map(|at| origin.spellings.get(*at).cloned()).collect();
+            self.query
+                .taker
+                .open(&origin, &key_type.join(", "))
+                .await
+                .map_err(|why| self.fail(CallError::host(why)))?;
+            self.progress().limit = origin.limit;
+        }
+        self.layout.get_or_init(|| layout);
         let shape = Shape::of(rows.as_ref());
         let (sender, chunks) = mpsc::channel(1);
         let mut reader = Reader { filtering: Arc::clone(self), rows, digester, seen: SeenKeys::new(spool), read: 0 };
@@ -120,16 +100,14 @@ impl Filtering {
     }
 
     /// Notes which rows of a chunk were taken, and returns them.
-    fn taken_of(&self, chunk: Chunk, positions: &[u32], columns: usize) -> Vec<Batch> {
+    fn taken_of(&self, chunk: RowOffer, positions: &[u32], columns: usize) -> Vec<Batch> {
         let mut progress = self.progress();
-        progress.add(u32::try_from(chunk.offer.keys.len()).unwrap_or_default(), positions);
-        if positions.len() == chunk.offer.keys.len() {
+        progress.add(u32::try_from(chunk.keys.len()).unwrap_or_default(), positions);
+        if positions.len() == chunk.keys.len() {
             return chunk.batches;
         }
-        let rows =
-            chunk.batches.iter().flat_map(|batch| (0..batch.cells.len()).step_by(columns).map(move |at| (batch, at)));
         let mut taken: Vec<Batch> = Vec::new();
-        for ((batch, at), _) in rows.zip(chunk.offer.first..).filter(|(_, position)| progress.is_taken(*position)) {
+        for ((batch, at), _) in chunk.rows().zip(chunk.first..).filter(|(_, position)| progress.is_taken(*position)) {
             match taken.last_mut().filter(|last| last.bytes() < BATCH_BYTES) {
                 Some(last) => last.append(batch, at..at + columns),
                 None => taken.push(batch.slice(at..at + columns)),
@@ -155,7 +133,7 @@ impl Reader {
         let (filtering, columns) = (Arc::clone(&self.filtering), self.rows.columns().len());
         let mut chunk = self.gather().await?;
         while !chunk.batches.is_empty() {
-            let (positions, next) = futures::join!(filtering.query.taker.take(&chunk.offer), self.gather());
+            let (positions, next) = futures::join!(filtering.query.taker.take(&chunk), self.gather());
             let positions = positions.map_err(|why| filtering.fail(CallError::host(why)))?;
             let taken = filtering.taken_of(std::mem::replace(&mut chunk, next?), &positions, columns);
             if !taken.is_empty() && sender.send(Ok(taken)).await.is_err() {
@@ -165,7 +143,7 @@ impl Reader {
         Ok(())
     }
 
-    async fn gather(&mut self) -> Result<Chunk, SourceError> {
+    async fn gather(&mut self) -> Result<RowOffer, SourceError> {
         let (mut batches, mut offer, mut bytes) = (Vec::new(), RowOffer { first: self.read, ..RowOffer::default() }, 0);
         while offer.keys.len() < CHUNK_ROWS && bytes < CHUNK_BYTES {
             let batch = self.rows.next_batch().await?;
@@ -183,7 +161,7 @@ impl Reader {
                 .refuse("it returns more than two billion rows; narrow it with :delivered_until"));
         }
         self.seen.add(offer.first, &offer.keys).await.map_err(|error| self.filtering.spool_failed(&error))?;
-        Ok(Chunk { batches, offer })
+        Ok(RowOffer { batches, layout: self.filtering.layout.get().cloned().unwrap_or_default(), ..offer })
     }
 
     async fn check_keys(self) -> Result<(), SourceError> {
@@ -193,7 +171,7 @@ impl Reader {
                 "rows {} and {} have the same key ({}); if a join repeats rows, add a column to row_key that tells them apart",
                 one + 1,
                 other + 1,
-                filtering.query.row_key.join(", ")
+                filtering.query.rule.row_key.join(", ")
             )));
         }
         filtering.progress().has_ended = true;

@@ -243,7 +243,7 @@ fn load_bundle(
         partner: manifest.partner.clone(),
         manifest,
         destinations,
-        prepared: Prepared {
+        prepared: Arc::new(Prepared {
             engine: shared.engine.clone(),
             declarations: Declarations::default(),
             warnings,
@@ -251,7 +251,7 @@ fn load_bundle(
             destination,
             member_builders,
             reader,
-        },
+        }),
     };
     Ok((bundle, DocumentTexts { manifest: text, destinations: destinations_text.unwrap_or_default() }))
 }

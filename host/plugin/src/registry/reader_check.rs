@@ -52,11 +52,11 @@ pub(super) async fn check(bundle: &mut Bundle, texts: &DocumentTexts) -> Result<
     let meanings = Meanings::join(of_reader, &terms.meanings).map_err(|what| texts.answers_fault(&[], what))?;
     if declared.is_none() {
         bundle
-            .prepared
+            .prepared_mut()
             .warnings
             .push(format!("{file} does not declare its settings, so a misspelt one goes unnoticed"));
     }
-    if let Some(reader) = &mut bundle.prepared.reader {
+    if let Some(reader) = &mut bundle.prepared_mut().reader {
         reader.meanings = Arc::new(meanings);
     }
     Ok(())

@@ -25,13 +25,13 @@ type SettingFault = (String, String);
 pub(crate) async fn check(mut bundle: Bundle, texts: &DocumentTexts) -> Result<Bundle, BundleFault> {
     reader_check::check(&mut bundle, texts).await?;
     let of_part = async |part| declared(&bundle, plugin(&bundle, part), file(&bundle, part)).await;
-    bundle.prepared.declarations =
+    bundle.prepared_mut().declarations =
         Declarations { builder: of_part(Part::Builder).await?, destination: of_part(Part::Destination).await? };
     let mut of_members = Vec::new();
     for (file, builder) in &bundle.prepared.member_builders {
         of_members.push(declared(&bundle, Some(builder.world.clone()), file).await?);
     }
-    for (builder, declared) in bundle.prepared.member_builders.values_mut().zip(of_members) {
+    for (builder, declared) in bundle.prepared_mut().member_builders.values_mut().zip(of_members) {
         builder.declarations = Declarations::of_builder(declared);
     }
     for (index, member) in bundle.manifest.members().iter().enumerate() {

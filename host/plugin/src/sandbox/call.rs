@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use wasmtime::{Engine, PoolConcurrencyLimitError, Store, Trap, UpdateDeadline};
 
 use crate::sandbox::bindings::types::Failure;
-use crate::sandbox::call_error::{CallError, Fault, HostTrap, LimitKind};
+use crate::sandbox::call_error::{CallError, HostCallFault, HostTrap, LimitKind};
 use crate::sandbox::component::one_line;
 use crate::sandbox::engine::TICK;
 use crate::sandbox::exception::exception_first;
@@ -139,10 +139,10 @@ pub(crate) fn timed_out(source_wait: &SourceWait, timeout: Duration, limit: &'st
 }
 
 /// The error for a plugin that reported success although a host call had failed.
-fn ignored_fault(fault: &Fault) -> CallError {
+fn ignored_fault(fault: &HostCallFault) -> CallError {
     match fault.clone() {
-        Fault::Host { what, remedy } => CallError::Host { what, remedy },
-        Fault::Rows { what } => {
+        HostCallFault::Host { what, remedy } => CallError::Host { what, remedy },
+        HostCallFault::Rows { what } => {
             CallError::Broke { what: format!("it reported success although rows are missing: {what}") }
         }
     }
@@ -151,8 +151,8 @@ fn ignored_fault(fault: &Fault) -> CallError {
 /// The host's own fault during the call, if any. It explains a failure better than the plugin can.
 fn host_fault(state: &State) -> Option<CallError> {
     match state.fault()? {
-        Fault::Host { what, remedy } => Some(CallError::Host { what: what.clone(), remedy: *remedy }),
-        Fault::Rows { .. } => None,
+        HostCallFault::Host { what, remedy } => Some(CallError::Host { what: what.clone(), remedy: *remedy }),
+        HostCallFault::Rows { .. } => None,
     }
 }
 

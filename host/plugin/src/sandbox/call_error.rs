@@ -72,7 +72,7 @@ impl CallError {
 
 /// A failed host call that the plugin must not ignore, because its file would be incomplete.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(crate) enum HostCallFault {
     /// The host failed, or a service that it depends on.
     Host { what: String, remedy: Remedy },
     /// The query or its data is at fault, so the rows would be missing at the next attempt too.

@@ -22,12 +22,13 @@ pub enum InterfaceVersion {
     V0_2_0,
     V0_3_0,
     V0_4_0,
+    V0_5_0,
 }
 
 impl InterfaceVersion {
-    pub const ALL: [Self; 4] = [Self::V0_1_0, Self::V0_2_0, Self::V0_3_0, Self::V0_4_0];
+    pub const ALL: [Self; 5] = [Self::V0_1_0, Self::V0_2_0, Self::V0_3_0, Self::V0_4_0, Self::V0_5_0];
     /// The version for new plugins.
-    pub const NEWEST: Self = Self::V0_4_0;
+    pub const NEWEST: Self = Self::V0_5_0;
 
     pub const fn name(self) -> &'static str {
         match self {
@@ -35,6 +36,7 @@ impl InterfaceVersion {
             Self::V0_2_0 => "0.2.0",
             Self::V0_3_0 => "0.3.0",
             Self::V0_4_0 => "0.4.0",
+            Self::V0_5_0 => "0.5.0",
         }
     }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde_json::json;
-use waybill_rules::api::{ApiTerms, MADE_UP_KEY, Route};
+use waybill_rules::api::{ApiTerms, MADE_UP_KEY, PartnerRoute};
 use waybill_simulated::http::{Reply, Request};
 
 use super::fault::{ApiFault, Mishap, Place};
@@ -38,7 +38,7 @@ pub(super) struct Log {
 
 impl Partner {
     pub fn answer(&self, request: &Request) -> Option<Reply> {
-        let is = |route: &Route| route.matches(&request.method, &request.target);
+        let is = |route: &PartnerRoute| route.matches(&request.method, &request.target);
         let mut named = self.terms.stage.iter().chain(&self.terms.look);
         let mut log = self.log();
         if is(&self.terms.commit) {
@@ -118,7 +118,7 @@ fn is_probe(request: &Request) -> bool {
 }
 
 /// The reply by which a route says that the partner has the delivery, or does not have it.
-fn proving(route: &Route, has_it: bool) -> Reply {
+fn proving(route: &PartnerRoute, has_it: bool) -> Reply {
     if let Some(status) = route.absent.first().filter(|_| !has_it) {
         return Reply::new(*status, "");
     }

@@ -14,6 +14,7 @@ use crate::account::endpoint::{DirectoryEndpoint, Endpoint};
 use crate::objects::account::BucketAccount;
 use crate::objects::parts::PartSize;
 use crate::sftp::account::SftpAccount;
+use crate::transport::asked_wait::LONGEST_WAIT_IN_ATTEMPT;
 use crate::transport::connector::{AccountFacts, AccountKey, Connector};
 use crate::transport::settings::SettingsError;
 
@@ -53,6 +54,24 @@ impl Account {
 
     pub fn facts(&self) -> &AccountFacts {
         &self.facts
+    }
+
+    /// For how much longer its server has asked this process to send nothing.
+    pub fn asked_wait(&self) -> Option<std::time::Duration> {
+        self.connector.asked_wait()?.left()
+    }
+
+    /// Waits for that time, and returns true, if there is one and an attempt can sit it out.
+    pub async fn sit_out_asked_wait(&self) -> bool {
+        match self.connector.asked_wait() {
+            Some(wait) if wait.left().is_some() => wait.obey(LONGEST_WAIT_IN_ATTEMPT).await.is_ok(),
+            _ => false,
+        }
+    }
+
+    /// When its login ends, if that is a token that says so.
+    pub fn token_ends_at(&self) -> Option<time::OffsetDateTime> {
+        self.connector.token_ends_at()
     }
 
     /// The keys and passwords of its login.

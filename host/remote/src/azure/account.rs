@@ -18,6 +18,7 @@ use crate::error::ConnectError;
 use crate::objects::client::StoreRoute;
 use crate::objects::parts::PartSize;
 use crate::objects::session::ObjectsTransport;
+use crate::transport::asked_wait::AskedWait;
 use crate::transport::connector::{AccountFacts, AccountKey, AccountKeyPurpose, Connector};
 use crate::transport::limits::SessionLimits;
 use crate::transport::requests::Transport;
@@ -122,6 +123,10 @@ fn service(store: Option<&str>, account: &str) -> Result<(StoreAddress, String),
 
 #[async_trait]
 impl Connector for Container {
+    fn asked_wait(&self) -> Option<AskedWait> {
+        Some(AskedWait(self.route.url.clone()))
+    }
+
     fn facts(&self) -> AccountFacts {
         let Self { account, name, route, prefix, .. } = self;
         AccountFacts {
@@ -144,6 +149,10 @@ impl Connector for Container {
     async fn open(&self, limits: &SessionLimits) -> Result<Arc<dyn Transport>, ConnectError> {
         let api = AzureApi::new(self, limits)?;
         ObjectsTransport::new(api.client.clone(), Box::new(api), &self.prefix, self.part_size).open(limits).await
+    }
+
+    fn token_ends_at(&self) -> Option<time::OffsetDateTime> {
+        self.credential.expires_at()
     }
 
     async fn keys(&self) -> Vec<AccountKey> {

@@ -323,7 +323,8 @@ fn visibility(inputs: &FindingInputs<'_>, seen: &ServerVisibility) -> Vec<Findin
     let hidden_elsewhere = contract.is_hidden() && !inputs.one_folder;
     let mut found = Vec::new();
     found.push(match (seen.shows.shown, contract.is_hidden()) {
-        (true, false) => agrees("looking", "a file that we wrote is shown under its name"),
+        (true, false) if !seen.tells_size => contradicts("looking", "the server does not report the size of a file, so no upload can be shown to be whole", "ask the partner for permission to ask for sizes (over FTPS, with SIZE or MLST)"),
+(true, false) => agrees("looking", "a file that we wrote is shown under its name"),
         (false, true) => agrees("listing_hidden", "a file that we wrote is not shown"),
         (true, true) if hidden_elsewhere => not_shown(
             "listing_hidden",

@@ -217,6 +217,10 @@ async fn list(session: &Session, folder: &str) -> Result<TrialResult, RemoteErro
     let counter = Arc::clone(&seen);
     match session.list(folder, "", 1, move |_| counter.fetch_add(1, Ordering::Relaxed) + 1 >= MAX_ENTRIES).await {
         Ok(_) => Ok(trial_result(true, format!("{} entries", seen.load(Ordering::Relaxed).min(MAX_ENTRIES)))),
+        // A folder that the server lists only in part must not stop deliveries. Whoever needs all of it reports that.
+        Err(error) if error.is_refusal() && seen.load(Ordering::Relaxed) > 0 => {
+            Ok(trial_result(true, error.to_string()))
+        }
         Err(error) => refusal_as_result(error),
     }
 }

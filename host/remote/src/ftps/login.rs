@@ -14,7 +14,7 @@ use tokio_rustls::rustls;
 use super::account::{FtpsAccount, FtpsServer};
 use super::control::Control;
 use super::reply::Reply;
-use super::tls::{LoginTls, ONLY_TLS_1_2, Versions, tls_error};
+use super::tls::{DEMANDS_CERTIFICATE, LoginTls, ONLY_TLS_1_2, Versions, tls_error};
 use crate::error::ConnectError;
 use crate::transport::dial::{ByteStream, DialError, dial, tcp, transient};
 use crate::transport::limits::SessionLimits;
@@ -236,7 +236,13 @@ impl Steps<'_> {
     async fn ask(&self, control: &mut Control, command: &str, argument: &str) -> Result<Reply, ConnectError> {
         let what = format!("the reply to {command}");
         let reply = self.bounded(&what, control.exchange(command, argument)).await?;
-        reply.map_err(|error| self.unreachable(format!("waiting for {what} failed ({error})")))
+        reply.map_err(|error| match tls_error(&error) {
+            // In TLS 1.3 this comes after the handshake.
+            Some(rustls::Error::AlertReceived(rustls::AlertDescription::CertificateRequired)) => {
+                self.protocol(DEMANDS_CERTIFICATE)
+            }
+            _ => self.unreachable(format!("waiting for {what} failed ({error})")),
+        })
     }
 
     async fn bounded<T>(&self, what: &str, step: impl Future<Output = T>) -> Result<T, ConnectError> {

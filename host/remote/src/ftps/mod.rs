@@ -4,6 +4,9 @@
 //! `tls`. `client` sends commands over it and classifies each `reply`, and `transfer` adds the data connections.
 //! `lookup` finds out what is under a name, with the formats of `listing`. `session` makes the single requests.
 //!
+//! The client is our own because a partner's server must not be able to hang a host or fill its memory. suppaftp 10 has no
+//! bound on a reply and no time limit on a command, passes line breaks in arguments on, and needs a plain TCP stream.
+//!
 //! Promised:
 //! - Nothing but `AUTH TLS` is sent before the server has shown a pinned or a verified certificate. Data connections
 //!   are encrypted too, resume the TLS session of their login, and go only to the host of the control connection.
@@ -19,6 +22,8 @@
 mod account;
 mod client;
 mod control;
+#[cfg(test)]
+mod fuzz;
 mod listing;
 mod login;
 mod lookup;

@@ -115,6 +115,10 @@ impl Transport for Session {
         self.in_turn(move |mut client| async move { client.list(&folder, most, wanted).await }).await
     }
 
+    fn asks_about_each_listed_file(&self) -> bool {
+        self.inner.transport.try_lock().is_ok_and(|client| !client.offers("MLST"))
+    }
+
     async fn create(&self, name: &str, file: NewFile) -> Result<(), CreateError> {
         let not_created = |error| CreateError { may_exist: false, error };
         let name = checked(name).map_err(not_created)?;

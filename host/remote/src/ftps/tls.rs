@@ -25,6 +25,8 @@ use crate::transport::verifier::AuthorityVerifier;
 /// A server that hands out more tickets than this gains nothing by it.
 const MOST_TICKETS: usize = 8;
 
+pub(super) const DEMANDS_CERTIFICATE: &str = "it demands a client certificate, which is not supported over FTPS; ask for a login with only a password, or for an account over SFTP";
+
 pub(super) type Versions = &'static [&'static SupportedProtocolVersion];
 pub(super) static ONLY_TLS_1_2: Versions = &[&rustls::version::TLS12];
 
@@ -101,6 +103,8 @@ impl LoginTls {
                 "{}. Or, if the partner confirms this very certificate, set `pinned_certificates = [\"{pin}\"]`",
                 self.trust.remedy(error, &server.host)?
             )),
+// The ciphers were agreed on, or it would have shown no certificate.
+rustls::Error::AlertReceived(rustls::AlertDescription::HandshakeFailure | rustls::AlertDescription::BadCertificate) if !pin.is_empty() => Some(DEMANDS_CERTIFICATE.to_owned()),
             rustls::Error::InvalidMessage(_) if server.implicit_tls => Some(
                 "it does not begin with TLS on this port; remove `implicit_tls`, or correct `port` in destinations.toml"
                     .to_owned(),
@@ -148,7 +152,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        crypto::verify_tls12_signature(message, certificate, signature, &self.algorithms)
+        waybill_tls::verify_tls12_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -157,7 +161,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        crypto::verify_tls13_signature(message, certificate, signature, &self.algorithms)
+        waybill_tls::verify_tls13_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

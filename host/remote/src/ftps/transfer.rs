@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::time::{Instant, timeout};
 
 use super::client::{Client, DONE, before_the_change};
@@ -141,9 +141,14 @@ impl Client {
                 let why = format!("a listing did not end within {} s", self.timer.limits.look.as_secs_f32());
                 return Err(self.timer.state.fail_unknown(why));
             }
-            match self.timer.run("a listing", self.timer.limits.stall, read_line(&mut data)).await? {
+            let mut has_begun = false;
+            let line = async {
+                has_begun = !data.fill_buf().await?.is_empty();
+                read_line(&mut data).await
+            };
+            match self.timer.run("a listing", self.timer.limits.stall, line).await? {
                 Ok(Some(line)) => take(&line),
-                Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
+                Err(error) if has_begun || error.kind() != io::ErrorKind::UnexpectedEof => {
                     return Err(self.broken(command, &error).await);
                 }
                 Ok(None) | Err(_) => break,
@@ -155,22 +160,34 @@ impl Client {
         if reply.mentions("failed to open") {
             return Err(RemoteError::refused(Refusal::Denied, reply.to_string()));
         }
+        // Pure-FTPd lists 10,000 entries by default.
+        if reply.mentions("truncated") {
+            let why = format!("{reply} (the server does not list so large a folder whole; have old files moved away)");
+            return Err(RemoteError::refused(Refusal::Other, why));
+        }
         Ok(count)
     }
 
     /// Connects to a port that the server names. TLS begins only once the server has accepted the transfer.
     async fn connect_passively(&mut self) -> Result<Data, RemoteError> {
-        let mut reply = None;
-        if !self.lacks_epsv {
-            match self.ask("EPSV", "", &[229]).await {
-                Err(error) if error.is_refusal() => self.lacks_epsv = true,
-                other => reply = Some(other?),
-            }
+        if self.lacks_epsv {
+            return self.connect_after("PASV", 227).await;
         }
-        let reply = match reply {
-            Some(reply) => reply,
-            None => self.ask("PASV", "", &[227]).await?,
-        };
+        match self.connect_after("EPSV", 229).await {
+            // A firewall may open only the ports that PASV names.
+            Err(first @ RemoteError::NotSent { .. }) => {
+                let second = self.connect_after("PASV", 227).await;
+                self.lacks_epsv = second.is_ok();
+                second.map_err(|error| if error.is_refusal() { first } else { error })
+            }
+            other => other,
+        }
+    }
+
+    async fn connect_after(&mut self, command: &str, code: u16) -> Result<Data, RemoteError> {
+        // Whatever EPSV's failure is, PASV may work. Only 421 ends the session.
+        let codes: Vec<u16> = (400..600).filter(|other| command == "EPSV" && *other != 421).chain([code]).collect();
+        let reply = self.ask(command, "", &codes).await?;
         let port = reply.passive_port();
         let port = port.ok_or_else(|| RemoteError::NotSent { why: format!("the server named no port in {reply}") })?;
         let dialing = dial(&self.connection.data_host, port, self.account.server.proxy.as_ref());

@@ -8,6 +8,7 @@ use waybill_rules::api::ApiTerms;
 use crate::account::access::Proxy;
 use crate::account::endpoint::SecretRef;
 use crate::account::store_address::StoreAddress;
+use crate::transport::asked_wait::AskedWait;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ApiAccount {
@@ -51,6 +52,13 @@ pub(super) struct OAuthClient {
     pub scope: Option<String>,
     /// The id and the secret are fields of the form, and not a header.
     pub secret_in_body: bool,
+}
+
+impl ApiAccount {
+    /// Servers count requests by the login, so destinations with the same one wait together.
+    pub(super) fn wait(&self) -> AskedWait {
+        AskedWait(format!("{} {:?}", self.url.origin, self.login))
+    }
 }
 
 impl Url {

@@ -23,6 +23,7 @@ use super::account::{ApiAccount, Url};
 use crate::account::access::Proxy;
 use crate::error::{ConnectError, RemoteError};
 use crate::transport::api::{ApiReply, Call, MAX_BODY_BYTES};
+use crate::transport::asked_wait::AskedWait;
 use crate::transport::http;
 use crate::transport::limits::SessionLimits;
 use crate::transport::new_file::NewFile;
@@ -49,6 +50,7 @@ pub(super) struct Client {
     /// `None` for plain HTTP, which is allowed only on this machine.
     trust: Option<TlsTrust>,
     proxy: Option<Proxy>,
+    pub wait: AskedWait,
     limits: SessionLimits,
 }
 
@@ -63,7 +65,7 @@ impl Client {
         let config = url.origin.secure.then(|| tls_config(account)).transpose()?;
         let trust = config.map(|config| TlsTrust::with_config(config, account.ca_file.as_deref(), key));
         let proxy = account.proxy.clone().filter(|_| url.origin.secure);
-        Ok(Self { url: url.clone(), trust, proxy, limits })
+        Ok(Self { url: url.clone(), trust, proxy, wait: account.wait(), limits })
     }
 
     pub(super) async fn send(&self, call: Call) -> Result<ApiReply, NoReply> {
@@ -87,6 +89,7 @@ impl Client {
         let request = self.request(call, bytes, &sent, over)?;
         let response = http::await_response(sender.send_request(request), &sent, self.limits.stall).await;
         let response = response.map_err(NoReply::Interrupted)?.map_err(|error| interruption(&error))?;
+        self.wait.note(&response);
         if response.status().is_success() && sent.load(Ordering::Relaxed) < bytes {
             return Err(NoReply::Interrupted(format!(
                 "it answered {} before it had the whole request",

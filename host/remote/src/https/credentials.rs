@@ -1,11 +1,15 @@
 //! Adds the operator's credentials to a request, and removes them from its reply.
 //!
-//! A token of OAuth is renewed before it expires, and never because a request was refused.
+//! All sessions of this process share one token for each client of OAuth, because a new token may revoke the last. It is
+//! renewed before it expires, and after the API has refused it.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use data_encoding::BASE64;
 use serde_json::Value;
+use sha2::{Digest as _, Sha256};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use url::form_urlencoded;
@@ -20,7 +24,7 @@ use crate::transport::readable::excerpt;
 const AUTHORIZATION: &str = "Authorization";
 /// The lifetime of a token whose issuer names none.
 const ASSUMED_LIFETIME_SECONDS: u64 = 120;
-/// No session lasts as long as this.
+/// A token is not trusted to last longer than this.
 const LONGEST_LIFETIME_SECONDS: u64 = 86_400;
 /// A shorter secret would also be found where it does not stand, and its removal would garble the reply.
 const SHORTEST_REMOVED_SECRET: usize = 6;
@@ -45,8 +49,18 @@ pub(super) struct Issuer {
     client: Client,
     settings: OAuthClient,
     secret: String,
-    /// The header with the current token, and when that is renewed.
-    current: Mutex<Option<(Header, Instant)>>,
+    current: CurrentToken,
+}
+
+/// The header with a client's current token, and when that is renewed.
+type CurrentToken = Arc<Mutex<Option<(Header, Instant)>>>;
+
+/// A client with another secret gets no token that the earlier secret has earned.
+fn current_token(client: &OAuthClient, secret: &str) -> CurrentToken {
+    static TOKENS: std::sync::Mutex<BTreeMap<Vec<u8>, CurrentToken>> = std::sync::Mutex::new(BTreeMap::new());
+    let identity =
+        Sha256::digest(format!("{:?}", (&client.url, &client.id, &client.scope, client.secret_in_body, secret)));
+    Arc::clone(TOKENS.lock().unwrap_or_else(PoisonError::into_inner).entry(identity.to_vec()).or_default())
 }
 
 impl Credentials {
@@ -70,9 +84,16 @@ impl Credentials {
                 client: Client::new(account, &settings.url, "oauth_url", limits)?,
                 secret: settings.secret.read()?,
                 settings: settings.clone(),
-                current: Mutex::default(),
+                current: current_token(settings, &settings.secret.read()?),
             })),
         })
+    }
+
+    /// Forgets a token that the API has refused, unless another session has renewed it meanwhile.
+    pub(super) async fn discard(&self, refused: &Header) {
+        if let Self::Issued(issuer) = self {
+            issuer.current.lock().await.take_if(|(header, _)| header.value == refused.value);
+        }
     }
 
     /// The header for the next request. An error means that this request has not been sent.
@@ -163,8 +184,12 @@ impl Issuer {
     fn read(&self, reply: &ApiReply) -> Result<(Header, Duration), NoReply> {
         let OAuthClient { url, id, secret, .. } = &self.settings;
         let issued: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
-        let error = issued.get("error").and_then(Value::as_str).filter(|error| !error.contains(self.secret.as_str()));
-        let said = error.map(|error| format!(" ({})", excerpt(error)));
+        let texts = ["error", "error_description"].into_iter().filter_map(|field| issued.get(field)?.as_str());
+        let error = texts
+            .filter(|text| !text.contains(self.secret.as_str()))
+            .map(excerpt)
+            .reduce(|code, words| format!("{code}: {words}"));
+        let said = error.map(|error| format!(" ({error})"));
         let answered = format!(
             "{url} answered the request for a token with {}{}",
             reply.status_in_words(),

@@ -1,14 +1,16 @@
 //! A session at an API.
 //!
 //! It keeps no connection, only its credentials. It ends with the first request that gets no reply, and with the first
-//! reply which says that the server is unavailable or does not accept the credentials.
+//! reply which says that the server is unavailable or does not accept the credentials. A server that asks us to wait gets
+//! no request until then, and one that only reads does not end the session.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use waybill_rules::api::{ApiTerms, DELIVERY, Meaning, NO_STATUS_ROUTE, Route};
+use waybill_rules::api::{ApiTerms, DELIVERY, Meaning, PartnerRoute};
+use waybill_rules::job::evidence_codes::NO_STATUS_ROUTE;
 use waybill_rules::job::facts::{Entry, Found, Sha256};
 
 use super::account::ApiAccount;
@@ -16,6 +18,7 @@ use super::client::{Client, NoReply};
 use super::credentials::Credentials;
 use crate::error::{ConnectError, CreateError, Refusal, RemoteError};
 use crate::transport::api::{ApiReply, ApiRequest, Call, made_up_key};
+use crate::transport::asked_wait::{AskedWait, LONGEST_WAIT_IN_ATTEMPT, SHORT_WAIT};
 use crate::transport::capabilities::Capabilities;
 use crate::transport::limits::SessionLimits;
 use crate::transport::new_file::NewFile;
@@ -31,6 +34,8 @@ pub(super) struct HttpsTransport {
     client: Client,
     credentials: Credentials,
     routes: Arc<ApiTerms>,
+    /// The pause before each request, once the server has asked for a short one. It keeps the commit from being turned away.
+    pace: OnceLock<Duration>,
 }
 
 impl Session {
@@ -44,7 +49,8 @@ impl Session {
             });
         };
         let client = Client::new(account, &account.url, "url", *limits)?;
-        let transport = HttpsTransport { client, credentials: Credentials::of(account, *limits)?, routes };
+        let transport =
+            HttpsTransport { client, credentials: Credentials::of(account, *limits)?, routes, pace: OnceLock::new() };
         transport.probe().await.map_err(|failure| match failure {
             NoReply::Misconfigured(why) => ConnectError::Protocol { server, why },
             NoReply::Unreachable(why) | NoReply::Interrupted(why) => ConnectError::Unreachable { server, why },
@@ -56,11 +62,32 @@ impl Session {
 }
 
 impl HttpsTransport {
-    async fn send(&self, mut call: Call) -> Result<ApiReply, NoReply> {
+    /// Sends a request. One that only reads is repeated once, with a new token or after a short wait.
+    async fn send(&self, call: Call) -> Result<ApiReply, NoReply> {
+        let Some(copy) = call.copy_of_read() else { return self.send_once(call, LONGEST_WAIT_IN_ATTEMPT).await };
+        let reply = self.send_once(call, SHORT_WAIT).await?;
+        match self.client.wait.left() {
+            Some(left) if reply.says_unavailable() && left <= SHORT_WAIT => {
+                self.pace.get_or_init(|| left);
+            }
+            _ if reply.status == 401 && matches!(self.credentials, Credentials::Issued(_)) => {}
+            _ => return Ok(reply),
+        }
+        self.send_once(copy, SHORT_WAIT).await
+    }
+
+    async fn send_once(&self, mut call: Call, longest_wait: Duration) -> Result<ApiReply, NoReply> {
+        if let Some(pace) = self.pace.get() {
+            tokio::time::sleep(*pace).await;
+        }
+        self.client.wait.obey(longest_wait).await.map_err(NoReply::Unreachable)?;
         let Some(header) = self.credentials.header().await? else { return self.client.send(call).await };
         header.add_to(&mut call)?;
         let mut reply = self.client.send(call).await?;
         header.remove_from(&mut reply);
+        if reply.status == 401 {
+            self.credentials.discard(&header).await;
+        }
         Ok(reply)
     }
 
@@ -68,6 +95,7 @@ impl HttpsTransport {
     async fn probe(&self) -> Result<(), NoReply> {
         let unusable = |error: RemoteError| NoReply::Misconfigured(error.to_string());
         let Some(route) = &self.routes.status else {
+            self.client.wait.obey(SHORT_WAIT).await.map_err(NoReply::Unreachable)?;
             self.credentials.header().await?;
             let reply = self.client.send(Call::bare("OPTIONS", String::new()).map_err(unusable)?).await?;
             // Servers refuse this method in many ways, among them 500 and 501.
@@ -80,7 +108,9 @@ impl HttpsTransport {
         let reply = self.send(status_call(route, &key, &key).map_err(unusable)?).await?;
         let answered = format!("it answered {} with {}", route.request, reply.status_in_words());
         let advice = match reply.status {
-            _ if reply.says_unavailable() => return Err(NoReply::Unreachable(answered)),
+            _ if reply.says_unavailable() || self.client.wait.left().is_some() => {
+                return Err(NoReply::Unreachable(answered));
+            }
             401 | 403 => "; have the partner check our credentials, or correct them in destinations.toml",
             300..=399 => ", and redirects are never followed; correct `url` in destinations.toml, or [api.status]",
             _ if route.meaning(reply.status, &reply.body) == Meaning::Delivered => {
@@ -92,7 +122,7 @@ impl HttpsTransport {
     }
 }
 
-fn status_call(route: &Route, name: &str, key: &str) -> Result<Call, RemoteError> {
+fn status_call(route: &PartnerRoute, name: &str, key: &str) -> Result<Call, RemoteError> {
     Call::compose(route, &[("key", key.to_owned()), ("name", name.to_owned())], ApiRequest::default(), None)
 }
 
@@ -117,6 +147,10 @@ impl Transport for Session {
         Some(&self.inner.transport.routes)
     }
 
+    fn asked_wait(&self) -> Option<&AskedWait> {
+        Some(&self.inner.transport.client.wait)
+    }
+
     async fn ping(&self) -> Result<(), RemoteError> {
         self.request(
             "a check of the connection",
@@ -128,8 +162,10 @@ impl Transport for Session {
     async fn call(&self, call: Call) -> Result<ApiReply, RemoteError> {
         // A request may take as long as it makes progress. The client limits each of its steps.
         self.run("a request", Duration::MAX, |inner| async move {
+            let only_reads = call.method.is_safe();
             let reply = inner.transport.send(call).await.map_err(remote_error);
             match &reply {
+                _ if only_reads && inner.transport.client.wait.left().is_some() => {}
                 Ok(reply) if reply.says_unavailable() || reply.status == 401 => {
                     inner.connection.fail(format!("the API answered {}", reply.status_in_words()));
                 }
@@ -143,7 +179,7 @@ impl Transport for Session {
 
     async fn stat_delivery(&self, name: &str, key: &str) -> Result<Found, RemoteError> {
         let Some(route) = &self.inner.transport.routes.status else {
-            return Ok(Found::NotVisible { why: NO_STATUS_ROUTE.to_owned() });
+            return Ok(Found::NotVisible { why: NO_STATUS_ROUTE.text.to_owned() });
         };
         let reply = self.call(status_call(route, name, key)?).await?;
         Ok(match route.meaning(reply.status, &reply.body) {

@@ -13,6 +13,7 @@ use super::session::Session;
 use crate::account::endpoint::SecretRef;
 use crate::account::written::{SettingFault, WrittenProxy, WrittenSecret};
 use crate::error::ConnectError;
+use crate::transport::asked_wait::AskedWait;
 use crate::transport::connector::{AccountFacts, AccountKey, AccountKeyPurpose, Connector, Login};
 use crate::transport::limits::SessionLimits;
 use crate::transport::requests::Transport;
@@ -130,6 +131,10 @@ fn incomplete(way: &str, keys: &str, secret: &str) -> SettingFault {
 
 #[async_trait]
 impl Connector for ApiAccount {
+    fn asked_wait(&self) -> Option<AskedWait> {
+        Some(self.wait())
+    }
+
     fn facts(&self) -> AccountFacts {
         let (user, secret) = self.login.as_ref().map(ApiLogin::user_and_secret).unzip();
         let login = user.flatten().zip(secret).map(|(user, secret)| Login {

@@ -14,6 +14,7 @@ use crate::account::access::{Access, RoleSource};
 use crate::account::endpoint::{Endpoint, ObjectsEndpoint};
 use crate::account::written::{SettingFault, WrittenBucket, WrittenProxy, WrittenSecret};
 use crate::error::ConnectError;
+use crate::transport::asked_wait::AskedWait;
 use crate::transport::connector::{AccountFacts, Connector};
 use crate::transport::limits::SessionLimits;
 use crate::transport::requests::Transport;
@@ -103,6 +104,10 @@ impl WrittenStore {
 
 #[async_trait]
 impl Connector for BucketAccount {
+    fn asked_wait(&self) -> Option<AskedWait> {
+        Some(AskedWait(self.endpoint.server()))
+    }
+
     fn facts(&self) -> AccountFacts {
         let ObjectsEndpoint { address, region, bucket, prefix, access_key, ca_file, .. } = &self.endpoint;
         AccountFacts {

@@ -32,6 +32,7 @@ use super::failure::{ErrorReply, RequestFailure};
 use crate::account::access::Proxy;
 use crate::account::store_address::StoreAddress;
 use crate::error::RemoteError;
+use crate::transport::asked_wait::AskedWait;
 use crate::transport::http::await_response;
 use crate::transport::limits::SessionLimits;
 use crate::transport::new_file::Blocks;
@@ -115,6 +116,10 @@ impl StoreClient {
 
     pub(super) fn url(&self) -> &str {
         &self.0.route.url
+    }
+
+    pub(super) fn wait(&self) -> AskedWait {
+        AskedWait(self.url().to_owned())
     }
 
     /// The `Server` header of the first reply that had one.
@@ -242,6 +247,7 @@ impl Inner {
         if let Some(software) = response.headers().get(SERVER).and_then(|value| value.to_str().ok()) {
             self.software.get_or_init(|| excerpt(software));
         }
+        AskedWait(self.route.url.clone()).note(&response);
         let status = response.status();
         if !status.is_success() {
             // The status counts as the reply, even if its text arrives incomplete.

@@ -57,6 +57,9 @@ impl ErrorReply {
         let of = |tag: &str| element(&text, tag).unwrap_or_default();
         // Azure ends each message with the request's id and time, which would make equal failures look different.
         let message = of("Message").split("\nRequestId:").next().unwrap_or_default();
+        // Azure's message is the same for every fault of a signature.
+        let message =
+            element(&text, "AuthenticationErrorDetail").and_then(|detail| detail.lines().next()).unwrap_or(message);
         Self { status, code: excerpt(of("Code")), message: excerpt(message) }
     }
 }
@@ -88,6 +91,11 @@ pub(super) fn classify(error: &object_store::Error) -> RemoteError {
             RemoteError::Unknown { why: format!("the answer cannot be read: {}", excerpt(&error.to_string())) }
         }
     }
+}
+
+/// True for the refusal with which S3 gives up on a request whose content has stopped coming.
+pub(super) fn has_stalled(error: &RemoteError) -> bool {
+    matches!(error, RemoteError::Refused { text, .. } if text.starts_with("400 RequestTimeout"))
 }
 
 fn classify_reply(reply: &ErrorReply) -> RemoteError {

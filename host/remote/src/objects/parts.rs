@@ -11,8 +11,10 @@ use std::time::Duration;
 use object_store::path::Path;
 
 use super::api::{Part, StoreApi, Upload};
+use super::failure::has_stalled;
 use crate::account::written::SettingFault;
 use crate::error::{Refusal, RemoteError};
+use crate::transport::asked_wait::{AskedWait, LONGEST_WAIT_IN_ATTEMPT};
 use crate::transport::connection_state::ConnectionState;
 use crate::transport::new_file::NewFile;
 
@@ -55,6 +57,7 @@ pub(super) struct UploadInParts<'a> {
     pub path: &'a Path,
     pub file: &'a NewFile,
     pub size: PartSize,
+    pub wait: AskedWait,
 }
 
 impl UploadInParts<'_> {
@@ -90,9 +93,10 @@ impl UploadInParts<'_> {
     async fn put_part(&self, upload: Upload<'_>, part: &Part) -> Result<String, RemoteError> {
         for pause in PAUSES {
             match self.api.put_part(upload, part, self.file).await {
-                Err(error) if !error.is_refusal() && self.require_wanted().is_ok() => {
+                Err(error) if (!error.is_refusal() || has_stalled(&error)) && self.require_wanted().is_ok() => {
                     tracing::info!(%error, part = part.number, "a part of an upload is sent again");
                     tokio::time::sleep(pause).await;
+                    self.wait.obey(LONGEST_WAIT_IN_ATTEMPT).await.map_err(|why| RemoteError::NotSent { why })?;
                 }
                 result => return result,
             }

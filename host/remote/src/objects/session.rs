@@ -22,6 +22,7 @@ use super::client::{RequestContent, StoreClient, WriteRequest};
 use super::failure::{ErrorReply, RequestFailure, classify, request_failure};
 use super::parts::{PartSize, UploadInParts, too_late};
 use crate::error::{ConnectError, CreateError, RemoteError};
+use crate::transport::asked_wait::SHORT_WAIT;
 use crate::transport::capabilities::Capabilities;
 use crate::transport::limits::SessionLimits;
 use crate::transport::new_file::NewFile;
@@ -65,6 +66,11 @@ impl ObjectsTransport {
 
     /// Lists a prefix that no object has, only to get a reply. A credential that may not list may still deliver.
     async fn probe(&self) -> Result<(), ConnectError> {
+        self.client
+            .wait()
+            .obey(SHORT_WAIT)
+            .await
+            .map_err(|why| ConnectError::Unreachable { server: self.client.url().to_owned(), why })?;
         let options = PaginatedListOptions { max_keys: Some(1), ..PaginatedListOptions::default() };
         let prefix = format!("{}.waybill-asks-for-an-answer", self.prefix);
         let Err(error) = self.api.list(&prefix, options).await else { return Ok(()) };
@@ -185,7 +191,16 @@ impl Transport for Session {
         let path = self.path(name).map_err(CreateError::of_create_request)?;
         self.run("an upload", Duration::MAX, |inner| async move {
             let (api, size) = (&*inner.transport.api, inner.transport.part_size);
-            UploadInParts { api, connection: &inner.connection, path: &path, file: &file, size }.run().await
+            UploadInParts {
+                wait: inner.transport.client.wait(),
+                api,
+                connection: &inner.connection,
+                path: &path,
+                file: &file,
+                size,
+            }
+            .run()
+            .await
         })
         .await
         .map_err(CreateError::of_create_request)

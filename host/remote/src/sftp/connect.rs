@@ -16,7 +16,7 @@ use russh_sftp::client::rawsession::Limits;
 use super::cancel::CancellableStream;
 use super::context::ConnectContext;
 use super::credentials::Credentials;
-use super::handshake::{Connection, Route, disconnect_when_down, handshake};
+use super::handshake::{Connection, SshPath, disconnect_when_down, handshake};
 use super::listener::{SshEvents, SshListener};
 use super::login::{LoginOutcome, log_in};
 use super::normalise::{ESCAPED, NormalisingStream};
@@ -41,13 +41,13 @@ impl Session {
         methods: PasswordMethods,
         limits: &SessionLimits,
     ) -> Result<Self, ConnectError> {
-        let mut route = Route::Tcp(access.proxy.as_ref());
+        let mut route = SshPath::Tcp(access.proxy.as_ref());
         let mut host_keys = Vec::new();
         if let Some((endpoint, options)) = &access.jump {
             let context = ConnectContext { endpoint, options, password_method: methods.jump, limits, is_jump: true };
             let connection = context.connect_and_log_in(&route).await?;
             host_keys.push(context.presented_key(&connection));
-            route = Route::Jump(connection);
+            route = SshPath::Jump(connection);
         }
         let context =
             ConnectContext { endpoint, options: &access.ssh, password_method: methods.server, limits, is_jump: false };
@@ -60,7 +60,7 @@ impl Session {
             }
             stream => stream?,
         };
-        let jump = if let Route::Jump(jump) = route { Some(jump) } else { None };
+        let jump = if let SshPath::Jump(jump) = route { Some(jump) } else { None };
         tokio::spawn(disconnect_when_down(connection, jump, *limits));
         let ended_early = EndOnDrop(Some(Arc::clone(&state)));
         let stream = NormalisingStream::new(CancellableStream::new(stream, state.down()), Arc::clone(&state));
@@ -90,7 +90,7 @@ impl Session {
 }
 
 impl ConnectContext<'_> {
-    fn connect_and_log_in<'a>(&'a self, route: &'a Route<'a>) -> BoxFuture<'a, Result<Connection, ConnectError>> {
+    fn connect_and_log_in<'a>(&'a self, route: &'a SshPath<'a>) -> BoxFuture<'a, Result<Connection, ConnectError>> {
         Box::pin(async {
             let credentials = Credentials::read(&self.endpoint.secret, self.options).await?;
             let pins = HostKeyPins::of(self.endpoint, self.options.known_hosts.as_deref())
@@ -251,7 +251,7 @@ pub fn presented_host_key<'a>(
         let options = SshOptions::default();
         let context =
             ConnectContext { endpoint: &endpoint, options: &options, password_method: None, limits, is_jump: false };
-        match handshake(&context, &Route::Tcp(None), &HostKeyPins::default()).await {
+        match handshake(&context, &SshPath::Tcp(None), &HostKeyPins::default()).await {
             Err(ConnectError::HostKey { fingerprint, line, .. }) => Ok((fingerprint, line)),
             Err(error) => Err(error),
             Ok(_) => Err(context.protocol("it presented no host key")),

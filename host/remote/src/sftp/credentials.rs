@@ -75,7 +75,9 @@ fn decode(text: &str, passphrase: Option<&str>) -> Result<PrivateKey, &'static s
         _ if text.contains("-\\n") => Err("it has the characters \\n in place of line breaks"),
         None if is_encrypted => Err("it has a passphrase; set `passphrase_file` or `passphrase_env` beside the key, for a jump host in its own table"),
         Some(_) if is_encrypted => russh::keys::decode_secret_key(text, passphrase)
-            .map_err(|_| "the passphrase does not open it; if that is right, save the key in a current format with `ssh-keygen -p -f FILE`"),
+            .map_err(|_| "the passphrase does not open it; if that is right, save the key in another format with `ssh-keygen -p -m PKCS8 -f FILE`"),
+        // The library refuses one in some hundred ECDSA keys of this format, whose secret number happens to be short.
+        _ if text.contains("END OPENSSH PRIVATE KEY") => Err("it cannot be decoded; if ssh accepts the key, save it in another format with `ssh-keygen -p -m PKCS8 -f FILE`"),
         _ => Err("it is not a private key in OpenSSH, PEM or PuTTY format"),
     }
 }

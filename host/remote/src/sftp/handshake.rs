@@ -25,7 +25,7 @@ pub(super) struct Connection {
     pub events: Arc<SshEvents>,
 }
 
-pub(super) enum Route<'a> {
+pub(super) enum SshPath<'a> {
     Tcp(Option<&'a Proxy>),
     Jump(Connection),
 }
@@ -34,7 +34,7 @@ pub(super) enum Route<'a> {
 /// the server is asked for its next type of key.
 pub(super) async fn handshake(
     context: &ConnectContext<'_>,
-    route: &Route<'_>,
+    route: &SshPath<'_>,
     pins: &HostKeyPins,
 ) -> Result<Connection, ConnectError> {
     let mut offered = algorithms::offered(&context.options.old_algorithms);
@@ -76,15 +76,15 @@ pub(super) async fn handshake(
     }
 }
 
-async fn stream(context: &ConnectContext<'_>, route: &Route<'_>) -> Result<Box<dyn ByteStream>, ConnectError> {
+async fn stream(context: &ConnectContext<'_>, route: &SshPath<'_>) -> Result<Box<dyn ByteStream>, ConnectError> {
     let (host, port) = (&context.endpoint.host, context.endpoint.port);
     match route {
-        Route::Tcp(proxy) => match context.bounded("a TCP connection", dial(host, port, *proxy)).await? {
+        SshPath::Tcp(proxy) => match context.bounded("a TCP connection", dial(host, port, *proxy)).await? {
             Err(error) if error.is_permanent => Err(context.protocol(error.why)),
             dialed => dialed
                 .map_err(|error| context.unreachable(format!("waiting for a TCP connection failed ({})", error.why))),
         },
-        Route::Jump(jump) => match context
+        SshPath::Jump(jump) => match context
             .bounded(
                 "the jump host to connect",
                 jump.handle.channel_open_direct_tcpip(host, port.into(), "127.0.0.1", 0),

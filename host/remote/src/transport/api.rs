@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use waybill_rules::api::{MADE_UP_KEY, Route, fill};
+use waybill_rules::api::{MADE_UP_KEY, PartnerRoute, fill};
 
 use crate::error::RemoteError;
 use crate::transport::new_file::{Content, NewFile, UploadVisibility};
@@ -98,7 +98,7 @@ impl ApiReply {
 impl Call {
     /// Fills a route. `known` has the host's own values, and `file` is `None` where the file must not be sent.
     pub(crate) fn compose(
-        route: &Route,
+        route: &PartnerRoute,
         known: &[(&str, String)],
         request: ApiRequest,
         file: Option<NewFile>,
@@ -128,6 +128,16 @@ impl Call {
         Ok(Self { method, target, headers: HeaderMap::new(), body: Vec::new() })
     }
 
+    /// A copy of a request that only reads, and so can be repeated.
+    pub(crate) fn copy_of_read(&self) -> Option<Self> {
+        (self.method.is_safe() && self.body.is_empty()).then(|| Self {
+            method: self.method.clone(),
+            target: self.target.clone(),
+            headers: self.headers.clone(),
+            body: Vec::new(),
+        })
+    }
+
     /// An error never quotes the value.
     pub(crate) fn set_header(&mut self, name: &str, value: &str) -> Result<(), RemoteError> {
         let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
@@ -137,7 +147,11 @@ impl Call {
     }
 }
 
-fn check_arguments(route: &Route, known: &[(&str, String)], arguments: &[(String, String)]) -> Result<(), RemoteError> {
+fn check_arguments(
+    route: &PartnerRoute,
+    known: &[(&str, String)],
+    arguments: &[(String, String)],
+) -> Result<(), RemoteError> {
     for (name, value) in arguments {
         let shown: String = name.chars().take(100).collect();
         if known.iter().any(|(own, _)| own == name) || !route.placeholders().any(|wanted| wanted == name) {
@@ -201,7 +215,8 @@ mod tests {
 
     #[test]
     fn plg_04_no_argument_leads_out_of_its_route() {
-        let route: Route = toml::from_str("request = 'PUT /u/{id}/{name}'\nheaders = { X-Id = '{id}' }").unwrap();
+        let route: PartnerRoute =
+            toml::from_str("request = 'PUT /u/{id}/{name}'\nheaders = { X-Id = '{id}' }").unwrap();
         let target = |arguments: &[(&str, &str)]| {
             let arguments = arguments.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
             let request = ApiRequest { arguments, ..ApiRequest::default() };

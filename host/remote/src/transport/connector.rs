@@ -10,6 +10,7 @@ use waybill_rules::api::ApiTerms;
 use crate::account::access::Access;
 use crate::account::endpoint::{Endpoint, SecretRef};
 use crate::error::ConnectError;
+use crate::transport::asked_wait::AskedWait;
 use crate::transport::limits::SessionLimits;
 use crate::transport::requests::Transport;
 
@@ -20,6 +21,15 @@ pub(crate) trait Connector: Comparable + std::fmt::Debug + Send + Sync {
 
     /// Logs in, and resolves the destination's directory. Nothing is written there.
     async fn open(&self, limits: &SessionLimits) -> Result<Arc<dyn Transport>, ConnectError>;
+
+    /// Where its server's request to wait is noted, if its protocol has one.
+    fn asked_wait(&self) -> Option<AskedWait> {
+        None
+    }
+
+    fn token_ends_at(&self) -> Option<time::OffsetDateTime> {
+        None
+    }
 
     /// The keys and passwords of the login, as the console lists them.
     async fn keys(&self) -> Vec<AccountKey> {

@@ -5,6 +5,7 @@
 //! requests. `docs/development.md` has the steps for adding one.
 
 pub(crate) mod api;
+pub(crate) mod asked_wait;
 pub(crate) mod capabilities;
 pub(crate) mod connection_state;
 pub(crate) mod connector;

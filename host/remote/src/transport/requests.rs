@@ -62,6 +62,16 @@ pub(crate) trait Transport: Lifecycle {
         wanted: NameFilter,
     ) -> Result<Vec<Entry>, RemoteError>;
 
+    /// Where an API's request to wait is noted.
+    fn asked_wait(&self) -> Option<&super::asked_wait::AskedWait> {
+        None
+    }
+
+    /// True if a listing has only names, so that each entry that is wanted costs further requests.
+    fn asks_about_each_listed_file(&self) -> bool {
+        false
+    }
+
     /// Creates a file, and has it flushed to disk where possible. If the protocol can, it asks the server to refuse an
     /// existing name.
     async fn create(&self, name: &str, file: NewFile) -> Result<(), CreateError>;

@@ -49,19 +49,24 @@ impl TlsTrust {
 
     /// What a person must do about a failed handshake, or `None` if the failure may be temporary.
     pub(crate) fn remedy(&self, error: &std::io::Error, host: &str) -> Option<String> {
-        use AlertDescription::{HandshakeFailure, InsufficientSecurity, ProtocolVersion, UnrecognisedName};
         let key = self.address_key;
-        match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>())? {
+        let error = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>())?;
+        if let Some(what) = waybill_tls::unsupported(error) {
+            let way_round = if key == "ftps_host" {
+                "Or ask for an account over SFTP".to_owned()
+            } else {
+                format!("Or run a proxy such as stunnel on this machine, and give `{key}` its http:// address")
+            };
+            return Some(format!("{what}. {way_round}"));
+        }
+        match error {
             rustls::Error::InvalidCertificate(error) => Some(self.certificate_remedy(error, host)),
             rustls::Error::InvalidMessage(_) => {
                 Some(format!("the server there does not use TLS; correct `{key}` in destinations.toml"))
             }
-            error @ (rustls::Error::PeerIncompatible(_)
-            | rustls::Error::AlertReceived(
-                HandshakeFailure | InsufficientSecurity | ProtocolVersion | UnrecognisedName,
-            )) => Some(format!(
-                "no TLS connection could be agreed on ({error}); the server must support TLS 1.2 or 1.3 for {host}: have it fixed, or correct `{key}` in destinations.toml"
-            )),
+            rustls::Error::AlertReceived(AlertDescription::UnrecognisedName) => {
+                Some(format!("it does not serve the name {host}; correct `{key}` in destinations.toml"))
+            }
             _ => None,
         }
     }
@@ -84,7 +89,7 @@ impl TlsTrust {
             ),
             (CertificateError::NotValidForNameContext { presented, .. }, _) => format!(
                 "its certificate is for {}, not for {host}; use the certificate's name for `{key}` in destinations.toml, or have a certificate issued for this one",
-                if presented.is_empty() { "no name".to_owned() } else { excerpt(&presented.join(", ")) }
+                excerpt(&presented.join(", "))
             ),
             (error, _) => format!("its certificate is not valid ({error}); have it replaced"),
         }

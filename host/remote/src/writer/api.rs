@@ -10,13 +10,14 @@ use std::sync::atomic::Ordering;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, info};
 use waybill_rules::answers::AnswerResult;
-use waybill_rules::api::{ApiTerms, Meaning, Route};
+use waybill_rules::api::{ApiTerms, Meaning, PartnerRoute};
 use waybill_rules::job::evidence::{Acknowledged, Answer, Receipt};
 
 use super::{Inner, SentFile, Writer};
 use crate::error::RemoteError;
 use crate::gate::quoted;
 use crate::transport::api::{ApiReply, ApiRequest, ApiTrouble, Call};
+use crate::transport::asked_wait::LONGEST_WAIT_IN_ATTEMPT;
 use crate::transport::new_file::{Content, NewFile, UploadVisibility};
 
 impl Writer {
@@ -56,6 +57,9 @@ impl Writer {
         let mut call = self.inner.compose(&routes.commit, request, CancellationToken::new(), visibility)?;
         call.set_header(&routes.idempotency_header, &self.inner.idempotency_key())?;
         // An attempt that has not passed the fence is easier to replace.
+        if let Some(wait) = parts.session.transport.asked_wait() {
+            wait.obey(LONGEST_WAIT_IN_ATTEMPT).await.map_err(|why| RemoteError::NotSent { why })?;
+        }
         if !parts.session.is_usable() {
             return Err(RemoteError::NotSent { why: "an earlier request has ended the session".to_owned() });
         }
@@ -103,7 +107,7 @@ impl Inner {
 
     fn compose(
         &self,
-        route: &Route,
+        route: &PartnerRoute,
         request: ApiRequest,
         lost: CancellationToken,
         visibility: UploadVisibility,
@@ -120,7 +124,7 @@ impl Inner {
         Call::compose(route, &known, request, Some(NewFile { content: Content::Built { file, lost }, visibility }))
     }
 
-    async fn commit(&self, route: &Route, call: Call) -> Result<ApiReply, RemoteError> {
+    async fn commit(&self, route: &PartnerRoute, call: Call) -> Result<ApiReply, RemoteError> {
         let mut reply = self.parts.session.transport.call(call).await;
         let answer = match &mut reply {
             Ok(reply) => {
@@ -160,7 +164,7 @@ impl Inner {
 
     /// The reply to our own request is about this very attempt. A protocol with a signed receipt would verify it here, and
     /// put the checksum that the partner signed into `sha256`, which the verdict compares with ours.
-    fn receipt(&self, route: &Route, reply: &ApiReply) -> Acknowledged {
+    fn receipt(&self, route: &PartnerRoute, reply: &ApiReply) -> Acknowledged {
         Acknowledged {
             name: format!("to {}", route.request),
             says: AnswerResult::Received.code().to_owned(),
@@ -177,6 +181,9 @@ impl Inner {
 
     fn note_trouble(&self, request: &str, reply: &Result<ApiReply, RemoteError>) {
         let trouble = match reply {
+            Ok(reply) if reply.status == 403 && reply.headers.iter().any(|(name, _)| name == "retry-after") => {
+                ApiTrouble::Passing
+            }
             Ok(reply) if matches!(reply.status, 401 | 403) => ApiTrouble::NeedsAttention(format!(
                 "the API answered {request} with {}; have the partner check our credentials, or correct them in destinations.toml",
                 reply.status_in_words()
@@ -189,7 +196,7 @@ impl Inner {
     }
 }
 
-fn answer(route: &Route, reply: &ApiReply) -> Answer {
+fn answer(route: &PartnerRoute, reply: &ApiReply) -> Answer {
     let (request, status) = (&route.request, reply.status_in_words());
     match (route.meaning(reply.status, &reply.body), &route.field) {
         (Meaning::Delivered, _) => Answer::Acknowledged,

@@ -53,6 +53,10 @@ pub enum Subject {
     Row(Vec<String>),
     /// Several rows that the answer names only together, such as a block of payments or a transaction set.
     Group(String),
+    /// A number of rows that have this result, by the partner's own count.
+    Count(u64),
+    /// The number of rows that the partner found in the file. The finding has no word for a result.
+    Total(u64),
 }
 
 /// One statement in an answer. The host has cut every text out of the file itself, where the reader pointed.

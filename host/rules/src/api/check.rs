@@ -1,6 +1,6 @@
 //! Finds what is wrong with an `[api]` table, before any request is made by it.
 
-use super::route::{Route, fill, placeholders};
+use super::route::{PartnerRoute, fill, placeholders};
 use super::{ApiTerms, OF_THE_ATTEMPT, OF_THE_DELIVERY};
 
 /// The headers that the host sets, or that would change how a request is framed.
@@ -47,7 +47,7 @@ impl ApiTerms {
         Ok(())
     }
 
-    fn check_headers(&self, route: &Route) -> Result<(), KeyFault> {
+    fn check_headers(&self, route: &PartnerRoute) -> Result<(), KeyFault> {
         for (name, value) in &route.headers {
             check_header_name(name).map_err(|what| ("headers", what))?;
             if name.eq_ignore_ascii_case(&self.idempotency_header) {
@@ -63,7 +63,7 @@ impl ApiTerms {
         Ok(())
     }
 
-    fn check_apart_from_commit(&self, kind: Kind, route: &Route) -> Result<(), KeyFault> {
+    fn check_apart_from_commit(&self, kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
         if kind == Kind::Stage && self.commit.matches(route.method(), route.target()) {
             let what = "this is also a request of [api.commit], which must be sent only once; make them differ";
             return Err(("request", what.to_owned()));
@@ -84,7 +84,7 @@ fn check_header_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn check_request(kind: Kind, route: &Route) -> Result<(), KeyFault> {
+fn check_request(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
     let methods: &[&str] = match kind {
         Kind::Commit | Kind::Stage => &["POST", "PUT", "PATCH"],
         Kind::Status | Kind::Look => &["GET", "HEAD"],
@@ -104,7 +104,7 @@ fn check_request(kind: Kind, route: &Route) -> Result<(), KeyFault> {
     Err(("request", what))
 }
 
-fn check_placeholders(kind: Kind, route: &Route) -> Result<(), KeyFault> {
+fn check_placeholders(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
     for name in route.placeholders() {
         let key = if placeholders(route.target()).any(|one| one == name) { "request" } else { "headers" };
         let what = match kind {
@@ -125,7 +125,7 @@ fn check_placeholders(kind: Kind, route: &Route) -> Result<(), KeyFault> {
     Ok(())
 }
 
-fn check_statuses(kind: Kind, route: &Route) -> Result<(), KeyFault> {
+fn check_statuses(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
     let (is_commit, is_status) = (kind == Kind::Commit, kind == Kind::Status);
     for (key, statuses, belongs, place) in [
         ("delivered", &route.delivered, is_commit || is_status, "[api.commit] and [api.status]"),
@@ -163,7 +163,7 @@ fn check_statuses(kind: Kind, route: &Route) -> Result<(), KeyFault> {
     }
 }
 
-fn check_field(kind: Kind, route: &Route) -> Result<(), KeyFault> {
+fn check_field(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
     let has_values = !route.delivered_values.is_empty() || !route.absent_values.is_empty();
     let (key, what) = match (&route.field, kind) {
         (None, _) if !has_values => return Ok(()),

@@ -8,13 +8,11 @@ mod route;
 
 use std::collections::BTreeMap;
 
-pub use route::{Meaning, Route, fill, placeholders};
+pub use route::{Meaning, PartnerRoute, fill, placeholders};
 use serde::{Deserialize, Serialize};
 
 /// The kind of the entry by which a status route says that the partner has a delivery. Evidence stores it.
 pub const DELIVERY: &str = "delivery";
-/// Why nothing is visible at an API without a status route. Stored evidence is recognised by it.
-pub const NO_STATUS_ROUTE: &str = "the API has no status route";
 /// Begins the key of no delivery, with which the host tests a status route.
 pub const MADE_UP_KEY: &str = "waybill-check-";
 
@@ -30,16 +28,16 @@ pub struct ApiTerms {
     #[serde(default = "usual_idempotency_header")]
     pub idempotency_header: String,
     /// The one irreversible request.
-    pub commit: Route,
+    pub commit: PartnerRoute,
     /// Says whether the partner has a delivery. The host asks it by itself.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub status: Option<Route>,
+    pub status: Option<PartnerRoute>,
     /// Requests that prepare the commit, and on which the partner does not act.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub stage: BTreeMap<String, Route>,
+    pub stage: BTreeMap<String, PartnerRoute>,
     /// Requests that change nothing.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub look: BTreeMap<String, Route>,
+    pub look: BTreeMap<String, PartnerRoute>,
 }
 
 fn usual_idempotency_header() -> String {

@@ -10,7 +10,7 @@ const UNAUTHORIZED: u16 = 401;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Route {
+pub struct PartnerRoute {
     /// The method, a blank, and the path below the destination's `url`.
     pub request: String,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -42,7 +42,7 @@ pub enum Meaning {
     Nothing,
 }
 
-impl Route {
+impl PartnerRoute {
     pub fn method(&self) -> &str {
         self.request.split_once(' ').map_or(self.request.as_str(), |(method, _)| method)
     }
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn only_a_listed_status_with_a_listed_value_proves_anything() {
-        let route: Route = toml::from_str(
+        let route: PartnerRoute = toml::from_str(
             "request = 'GET /files/{key}'\ndelivered = [200]\nabsent = [404]\nfield = 'file.state'\n\
              delivered_values = ['done', 'true']\nabsent_values = ['open']",
         )
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_placeholder_stands_for_one_segment_and_only_a_name_for_several() {
-        let route: Route = toml::from_str("request = 'PUT /v1.0/{id}/{name}?go=1'").unwrap();
+        let route: PartnerRoute = toml::from_str("request = 'PUT /v1.0/{id}/{name}?go=1'").unwrap();
         for (method, target, matches) in [
             ("PUT", "/v1.0/7/in/a.csv?go=1", true),
             ("PUT", "/V1.0/7/a.csv?go=1", true),

@@ -9,7 +9,7 @@ use super::on_record::AttemptOnRecord;
 use crate::answers::AnswerResult;
 
 /// Begins [`Acknowledged::reason`] of an answer that a plugin read, and not the host.
-const READ_BY_PLUGIN: &str = "[read by the plugin]";
+const READ_BY_PLUGIN: &str = super::evidence_codes::READ_BY_PLUGIN.text;
 
 /// True if the file `name`, which fits `pattern`, can be about this delivery key only. Under a reused name, the final name alone
 /// is not enough. A bundle is judged by this when it is loaded, and each answer when it is read.

@@ -7,6 +7,7 @@ pub mod answers;
 pub mod contract;
 pub mod delivery_key;
 pub mod evidence;
+pub mod evidence_codes;
 pub mod expression;
 pub mod facts;
 pub mod model;

@@ -10,7 +10,7 @@ use super::facts::{Found, Listing};
 
 /// The value of [`Listing::hashed_by`], without a checksum, if the file was read and the next observation did not show
 /// it.
-pub const NOT_SEEN_AFTER_READ: &str = "not_seen_after_read";
+pub const NOT_SEEN_AFTER_READ: &str = super::evidence_codes::NOT_SEEN_AFTER_READ.text;
 
 /// Begins the reason for which a destination needs attention after such a file.
 pub const VANISHED: &str = "a file vanished when Waybill read it back";

@@ -11,7 +11,7 @@ use super::on_record::{AttemptOnRecord, Recorded};
 use super::read_back::unconfirmed_read;
 use super::status::Status;
 
-const REMOVED: &str = "the trigger was removed";
+const REMOVED: &str = super::evidence_codes::TRIGGER_REMOVED.text;
 
 /// The triggers whose absence would now be a receipt. The list is empty if nothing could count.
 pub fn awaited_triggers(attempt: &AttemptOnRecord, recorded: &Recorded) -> Vec<String> {

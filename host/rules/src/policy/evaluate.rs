@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::delay::with_jitter;
 use super::rules::{DestinationRules, Weekday};
+use super::wait::WaitReason;
 use crate::job::delivery_key::KeyPattern;
 
 /// What policy says of a queued job.
@@ -101,96 +102,82 @@ pub struct Clock {
     pub second: u32,
 }
 
-/// How often a job asks again whether a person has repaired its destination.
-const MENDED: Duration = Duration::from_mins(5);
-/// How often a job asks again whether another job's probe has ended.
-const PROBE: Duration = Duration::from_secs(15);
 /// The most that is added to a wait where the destination has windows.
 const WINDOW_JITTER: Duration = Duration::from_secs(2);
 /// The least delay, so that a limit at its edge does not make a worker spin.
 const LEAST: Duration = Duration::from_secs(1);
 
-/// Decides by the job's terms and its destination. [`decide`](super::decide) adds the job's other conditions.
+/// Decides by the job's terms and its destination. [`decide`](super::decide()) adds the job's other conditions.
 ///
 /// The first reason in this order is the one that is given: the job's start time, then its terms, then what a person
 /// has to repair, and last what passes by itself.
 pub fn evaluate(facts: &PolicyInput<'_>) -> Decision {
-    if !facts.starts_in.is_zero() {
-        return Decision::Later {
-            after: facts.starts_in.max(LEAST),
-            code: "not_before",
-            sentence: "The job is scheduled for later.".to_owned(),
-        };
+    match rejection_of_terms(facts) {
+        Some(rejection) => Decision::Reject(rejection),
+        None => first_deferral(facts, &[lasting_waits(facts), outage(facts), limits(facts)].concat()),
     }
-    // A window may be open for one minute after a wait of days.
-    let has_windows = facts.destination.as_ref().is_some_and(|destination| !destination.rules.windows.is_empty());
-    let spread = if has_windows { WINDOW_JITTER } else { Duration::MAX };
-    let later = |after: Duration, code, sentence| Decision::Later {
-        after: with_jitter(after.max(LEAST), facts.jitter).min(after.saturating_add(spread)),
-        code,
-        sentence,
-    };
-    let Some(destination) = &facts.destination else {
-        return later(
-            MENDED,
-            "destination_unknown",
-            "No host has loaded a bundle with this destination yet.".to_owned(),
-        );
-    };
+}
+
+/// A job is not judged before its start time, because it can still be edited.
+pub(super) fn rejection_of_terms(facts: &PolicyInput<'_>) -> Option<Rejection> {
+    let destination = facts.destination.as_ref().filter(|_| facts.starts_in.is_zero())?;
     if destination.tenant != facts.tenant {
-        return Decision::Reject(Rejection {
+        return Some(Rejection {
             code: "destination_not_found",
             sentence: "The tenant has no such destination.".to_owned(),
         });
     }
-    if let Some(rejection) =
-        forbidden_scope(facts.scope, destination).or_else(|| forbidden_key(facts.new_key?, destination))
-    {
-        return Decision::Reject(rejection);
-    }
-    let name = destination.name;
-    if !destination.enabled {
-        return later(MENDED, "destination_disabled", format!("The destination {name} is disabled by its operator."));
-    }
-    if !destination.served {
-        return later(MENDED, "destination_not_served", format!("This host does not serve the destination {name}."));
-    }
-    match destination.state {
-        State::Ready => {}
-        State::NeedsAttention { why } => {
-            return later(MENDED, "needs_attention", format!("The destination {name} needs attention: {why}"));
+    forbidden_scope(facts.scope, destination).or_else(|| forbidden_key(facts.new_key?, destination))
+}
+
+/// The job's start time, and what a person has to change at its destination.
+pub(super) fn lasting_waits(facts: &PolicyInput<'_>) -> Vec<WaitReason> {
+    let start = (!facts.starts_in.is_zero()).then_some(WaitReason::StartTime { left: facts.starts_in });
+    let of_destination = match &facts.destination {
+        None => Some(WaitReason::DestinationUnknown),
+        Some(DestinationFacts { enabled: false, .. }) => Some(WaitReason::Disabled),
+        Some(DestinationFacts { served: false, .. }) => Some(WaitReason::NotServed),
+        Some(DestinationFacts { state: State::NeedsAttention { why }, .. }) => {
+            Some(WaitReason::NeedsAttention { why: (*why).to_owned() })
         }
-        State::Paused(pause) => {
-            if !pause.left.is_zero() {
-                return later(
-                    pause.left,
-                    "paused",
-                    format!(
-                        "The partner of the destination {name}, or the database of one of its queries, could not be reached recently."
-                    ),
-                );
-            }
-            if pause.probing {
-                return later(
-                    PROBE,
-                    "probing",
-                    format!("Another job is testing whether the destination {name} works again."),
-                );
-            }
-        }
+        Some(_) => None,
+    };
+    start.into_iter().chain(of_destination).collect()
+}
+
+pub(super) fn outage(facts: &PolicyInput<'_>) -> Vec<WaitReason> {
+    match facts.destination.as_ref().map(|destination| destination.state) {
+        Some(State::Paused(Pause { left: Duration::ZERO, probing: true })) => vec![WaitReason::Probing],
+        Some(State::Paused(Pause { left, .. })) => vec![WaitReason::Unreachable { left }],
+        Some(State::Ready | State::NeedsAttention { .. }) | None => Vec::new(),
     }
-    let opens_in = destination.rules.opens_in(facts.clock.day, facts.clock.second);
-    if !opens_in.is_zero() {
-        return later(opens_in, "window_closed", format!("The delivery window of the destination {name} is closed."));
-    }
-    match destination.rules.rate {
-        Some(rate) if destination.load.started >= rate.jobs => {
-            let left = Duration::from_secs(u64::from(rate.seconds)).saturating_sub(destination.load.oldest);
-            let limit = format!("{} jobs in {} seconds", rate.jobs, rate.seconds);
-            later(left, "rate_limited", format!("The destination {name} accepts at most {limit}."))
-        }
-        Some(_) | None => Decision::Allow,
-    }
+}
+
+/// The destination's window and rate.
+pub(super) fn limits(facts: &PolicyInput<'_>) -> Vec<WaitReason> {
+    let Some(DestinationFacts { rules, load, .. }) = &facts.destination else { return Vec::new() };
+    let left = rules.opens_in(facts.clock.day, facts.clock.second);
+    let rate = rules.rate.filter(|rate| load.started >= rate.jobs).map(|rate| WaitReason::Rate {
+        rate,
+        left: Duration::from_secs(rate.seconds.into()).saturating_sub(load.oldest),
+        is_of_endpoint: false,
+    });
+    (!left.is_zero()).then_some(WaitReason::WindowClosed { left }).into_iter().chain(rate).collect()
+}
+
+/// Defers the job for the first of these waits that has a delay.
+pub(super) fn first_deferral(facts: &PolicyInput<'_>, waits: &[WaitReason]) -> Decision {
+    let Some((wait, delay)) = waits.iter().find_map(|wait| Some((wait, wait.delay()?))) else { return Decision::Allow };
+    let destination = facts.destination.as_ref();
+    let after = if matches!(wait, WaitReason::StartTime { .. } | WaitReason::NameTaken { .. }) {
+        delay.max(LEAST)
+    } else {
+        // A window may be open for one minute after a wait of days.
+        let spread =
+            if destination.is_some_and(|one| !one.rules.windows.is_empty()) { WINDOW_JITTER } else { Duration::MAX };
+        with_jitter(delay.max(LEAST), facts.jitter).min(delay.saturating_add(spread))
+    };
+    Decision::Later { after, code: wait.code(), sentence: wait.sentence(destination.map_or("", |one| one.name)) }
 }
 
 /// True if the job is allowed only as the probe of an unreachable destination. The caller must make it the probe before

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::evaluate::Decision;
 use crate::job::facts::{Entry, Found};
 use crate::job::status::Status;
 use crate::zone::Zone;
@@ -52,8 +51,8 @@ pub struct UntakenFile {
 
 impl JobAhead {
     /// When the waiting job is judged again, if nothing wakes it.
-    pub(super) fn delay(&self) -> Duration {
-        if self.status == Status::Queued { UNTIL_WOKEN } else { NEXT_IN_LINE }
+    pub(super) const fn delay(&self) -> Duration {
+        if matches!(self.status, Status::Queued) { UNTIL_WOKEN } else { NEXT_IN_LINE }
     }
 }
 
@@ -78,11 +77,7 @@ impl NameWait {
     }
 
     /// Returns `None` if the job is the first in its line, and it is time to ask the partner's server again.
-    pub(super) fn obstacle(&self, now: OffsetDateTime) -> Option<Decision> {
-        let after = match &self.ahead {
-            Some(ahead) => ahead.delay(),
-            None => (self.next_check_at - now).try_into().ok()?,
-        };
-        Some(Decision::Later { after, code: "name_taken", sentence: self.sentence()? })
+    pub(super) fn check_in(&self, now: OffsetDateTime) -> Option<Duration> {
+        self.ahead.as_ref().map(JobAhead::delay).or_else(|| (self.next_check_at - now).try_into().ok())
     }
 }

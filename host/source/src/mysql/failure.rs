@@ -6,6 +6,16 @@ use crate::SourceError;
 /// Classifies a failure to connect. A refused login or certificate, or a missing database, needs a person.
 pub(super) fn unconnected(query: &str, at: String, error: &WireError) -> SourceError {
     let (query, why) = (query.to_owned(), error.to_string());
+    if let WireError::Io(cause) = error
+        && let Some(what) = cause.get_ref().and_then(|cause| cause.downcast_ref()).and_then(waybill_tls::unsupported)
+    {
+        return SourceError::Address {
+            query,
+            why: format!(
+                "no TLS can be set up with the database at {at}, because {what}. Or reach it through a tunnel"
+            ),
+        };
+    }
     let may_pass = match error {
         WireError::Io(cause) => cause.kind() != std::io::ErrorKind::InvalidData,
         // The server has too many connections or threads, is shutting down, or is a cluster's node that is not ready.

@@ -30,6 +30,8 @@ pub(super) struct Connection {
     pub wire: Wire,
     pub is_mariadb: bool,
     pub has_extended_types: bool,
+    /// The login worked only because the server remembered it.
+    pub is_login_cached: bool,
 }
 
 /// `tls` must be given if the address uses TLS.
@@ -71,17 +73,21 @@ pub(super) async fn connect(address: &Address, tls: Option<ClientConfig>) -> Res
     put_counted(&mut answer, &scrambled(greeting.method, &address.password, &greeting.nonce)?);
     answer.extend(address.database.bytes().chain([0]).chain(greeting.method.iter().copied()).chain([0]));
     wire.send(&answer).await?;
-    answer_challenges(&mut wire, &address.password, is_private).await?;
-    Ok(Connection { wire, is_mariadb: greeting.is_mariadb, has_extended_types: extended != 0 })
+    let is_login_cached = answer_challenges(&mut wire, &address.password, is_private).await? && !is_private;
+    Ok(Connection { wire, is_mariadb: greeting.is_mariadb, has_extended_types: extended != 0, is_login_cached })
 }
 
-/// Goes on until the server accepts or refuses the login.
-async fn answer_challenges(wire: &mut Wire, password: &str, is_private: bool) -> Result<(), WireError> {
+/// Goes on until the server accepts or refuses the login. Returns true if it had the password in its cache.
+async fn answer_challenges(wire: &mut Wire, password: &str, is_private: bool) -> Result<bool, WireError> {
+    let mut was_cached = false;
     loop {
         let answer = match wire.receive().await? {
-            [0, ..] => return Ok(()),
+            [0, ..] => return Ok(was_cached),
             // The server knew the scrambled password, and its acceptance follows.
-            [1, 3] => continue,
+            [1, 3] => {
+                was_cached = true;
+                continue;
+            }
             [1, 4] if is_private => password.bytes().chain([0]).collect(),
             [1, 4] => return Err(unsupported("the server asks for the password itself, which is sent only over TLS")),
             [0xfe, switch @ ..] => {
@@ -122,7 +128,7 @@ fn unsupported(why: &str) -> WireError {
 }
 
 /// The server's first packet.
-struct Greeting {
+pub(super) struct Greeting {
     is_mariadb: bool,
     capabilities: u32,
     extended: u32,
@@ -132,7 +138,7 @@ struct Greeting {
 }
 
 impl Greeting {
-    fn read(payload: &[u8]) -> Result<Self, Malformed> {
+    pub fn read(payload: &[u8]) -> Result<Self, Malformed> {
         let mut fields = Fields(payload.strip_prefix(&[10]).ok_or(Malformed)?);
         let is_mariadb = String::from_utf8_lossy(fields.terminated()).contains("MariaDB");
         // What is skipped is the connection's id, the character set, the status, and gaps.

@@ -8,12 +8,16 @@
 //!
 //! Only the server's report of the session's state tells whether a query has read a table without snapshots, also through
 //! a view. Neither `mysql_async` nor sqlx asks for that report, so the driver speaks the few messages that it needs itself
-//! (`wire.rs`, `login.rs`, `statement.rs`).
+//! (`wire.rs`, `login.rs`, `statement.rs`). The crate `mysql` can ask for it, but it blocks a thread, so a stop request could
+//! not end a query. The price is that only two methods of login are supported.
 
 mod address;
 mod failure;
+#[cfg(test)]
+mod fuzz;
 mod lexer;
 mod login;
+mod origin;
 mod rows;
 mod session;
 mod statement;
@@ -84,7 +88,7 @@ impl Snapshot for SharedSession {
         Box::pin(async move {
             let (mut session, _state) = self.take(query).await?;
             let columns = rows::describe(query, &mut session, &bound).await?;
-            Ok(Description { columns, conventions: session.conventions() })
+            Ok(Description { columns, conventions: session.conventions(), origin: session.origin.clone() })
         })
     }
 }

@@ -11,7 +11,7 @@ use super::value::{Decoder, read_row};
 use super::wire::{FULL_PACKET, WireError};
 use crate::query::{BoundQuery, is_in_word};
 use crate::stream::{BATCH_BYTES, BatchSender, StreamedRows, send_last, take_full};
-use crate::{Batch, Column, SourceError};
+use crate::{Batch, Column, Origin, SourceError};
 
 /// Describes the result, and starts to read. `give_back` gets the session if the query ends well.
 pub(super) async fn open(
@@ -23,10 +23,18 @@ pub(super) async fn open(
     let values = session.values(query, &bound)?;
     let statement = prepare(query, &mut session.connection, &bound).await?;
     let definitions = session.connection.execute(&statement, &values).await;
-    let (columns, decoders) = described(query, &definitions.map_err(|error| broken_off(query, 0, &error))?)?;
+    let definitions = definitions.map_err(|error| broken_off(query, 0, &error))?;
+    let (columns, decoders) = described(query, &definitions, &mut session)?;
+    let spelling = |(decoder, definition): (&Decoder, &ColumnDefinition)| match (decoder.word(), decoder.exact_type()) {
+        ("text", "decimal") => format!("decimal of width {}", definition.width),
+        ("text", "date") => "date".to_owned(),
+        (word, _) => word.to_owned(),
+    };
+    let origin =
+        Origin { spellings: decoders.iter().zip(&definitions).map(spelling).collect(), ..session.origin.clone() };
     let exact_types = decoders.iter().copied().map(Decoder::exact_type).collect();
     let run = Run { query: query.to_owned(), sql: bound.sql, statement, columns: columns.clone(), decoders };
-    Ok(StreamedRows::start(query, columns, exact_types, |batches| async move {
+    Ok(StreamedRows::start(query, columns, exact_types, origin, |batches| async move {
         match run.read(&mut session.connection, &batches).await {
             Ok(last) => {
                 give_back(session);
@@ -48,8 +56,9 @@ pub(super) async fn describe(
     bound: &BoundQuery,
 ) -> Result<Vec<Column>, SourceError> {
     session.values(query, bound)?;
+    let statement = prepare(query, &mut session.connection, bound).await?;
+    let (columns, _) = described(query, &statement.columns, session)?;
     let connection = &mut session.connection;
-    let (columns, _) = described(query, &prepare(query, connection, bound).await?.columns)?;
     // An error can come from the made-up values, or from columns of the same name. A build would find any other.
     if let Ok(ending) = open_tables(connection, bound).await {
         check_snapshot(query, &bound.sql, connection, &ending).await?;
@@ -114,10 +123,18 @@ async fn takes_tenant_for_number(connection: &mut Connection, bound: &BoundQuery
     Ok(false)
 }
 
-fn described(query: &str, definitions: &[ColumnDefinition]) -> Result<(Vec<Column>, Vec<Decoder>), SourceError> {
+fn described(
+    query: &str,
+    definitions: &[ColumnDefinition],
+    session: &mut Session,
+) -> Result<(Vec<Column>, Vec<Decoder>), SourceError> {
     let column = |definition: &ColumnDefinition| {
         let name = definition.name.clone();
-        match Decoder::of(definition) {
+        let is_key = session.row_keys.get(query).is_some_and(|key| key.contains(&name));
+        if is_key && definition.is_padded {
+            session.origin.doubts.push(format!("The column {name} has ZEROFILL, but leaves without its zeros, because it is in the row_key. Select `{name} + 0 AS {name}` for the key, and the column itself under another name if the partner needs the zeros."));
+        }
+        match Decoder::of(definition, is_key) {
             Ok(decoder) => Ok((Column { name, of: decoder.word().to_owned() }, decoder)),
             Err(of) => Err(SourceError::UnsupportedType { query: query.to_owned(), column: name, of: of.to_owned() }),
         }

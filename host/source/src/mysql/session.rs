@@ -3,12 +3,11 @@
 //! It runs in UTC. The server sends a `TIMESTAMP` as the clock shows it in the session's zone, which in other zones is
 //! ambiguous for an hour each year. And many servers know no zone by its name.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-use waybill_rules::rows::DELIVERED_UNTIL;
-use waybill_rules::schedule::PERIOD;
 use waybill_rules::zone::Zone;
 
 use super::address::Address;
@@ -16,8 +15,9 @@ use super::failure;
 use super::login::{self, Connection};
 use super::wire::{Malformed, WireError};
 use crate::SourceError;
-use crate::driver::Settings;
-use crate::query::BoundQuery;
+use crate::driver::{RowKeys, Settings};
+use crate::origin::Origin;
+use crate::query::{BoundQuery, is_time};
 
 /// Notes are not warnings, no limit cuts a result or a `GROUP_CONCAT` short, and a division by zero gives a warning.
 const SETTINGS: &str = "SET NAMES utf8mb4, time_zone = '+00:00', sql_notes = 0, sql_select_limit = 18446744073709551615, \
@@ -26,6 +26,8 @@ const SETTINGS: &str = "SET NAMES utf8mb4, time_zone = '+00:00', sql_notes = 0, 
 
 pub(super) struct Session {
     pub connection: Connection,
+    pub origin: Origin,
+    pub row_keys: RowKeys,
     /// The zone that the server gives to its other clients.
     own_zone: String,
     parameter_zone: Option<Zone>,
@@ -43,8 +45,17 @@ impl Session {
             let why = format!("no answer within {} s", address.connect_within.as_secs());
             return Err(SourceError::Unreachable { query: query.to_owned(), at: address.place(), why });
         };
-        let connection = connected.map_err(|error| failure::unconnected(query, address.place(), &error))?;
-        let mut session = Self { connection, own_zone: String::new(), parameter_zone: address.parameter_zone };
+        let mut connection = connected.map_err(|error| failure::unconnected(query, address.place(), &error))?;
+        let origin = super::origin::read(&mut connection, &address.place())
+            .await
+            .map_err(|error| failure::not_begun(query, &error))?;
+        let mut session = Self {
+            connection,
+            origin,
+            row_keys: Arc::clone(&settings.row_keys),
+            own_zone: String::new(),
+            parameter_zone: address.parameter_zone,
+        };
         session.start_transaction(settings.time_limit()).await.map_err(|error| failure::not_begun(query, &error))?;
         Ok(session)
     }
@@ -82,7 +93,6 @@ impl Session {
 
     /// The values for the placeholders. The host's own times lose their offset, which MariaDB cannot read.
     pub fn values(&self, query: &str, bound: &BoundQuery) -> Result<Vec<String>, SourceError> {
-        let is_time = |name: &str| name == DELIVERED_UNTIL || PERIOD.contains(&name);
         // A `DATETIME` column of such a server may hold either kind of time. The wrong one would lose rows unnoticed.
         if self.parameter_zone.is_none()
             && !self.is_in_utc()

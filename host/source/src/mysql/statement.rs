@@ -18,12 +18,15 @@ pub(super) struct Statement {
     pub warnings: u16,
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "the flags of the protocol")]
 pub(super) struct ColumnDefinition {
     pub name: String,
     /// The protocol's number for its type.
     pub code: u8,
     pub width: u32,
     pub is_unsigned: bool,
+    /// It is an integer with `ZEROFILL`.
+    pub is_padded: bool,
     pub is_binary: bool,
     /// MariaDB's JSON, which is otherwise a text.
     pub is_json: bool,
@@ -40,21 +43,33 @@ pub(super) struct Ending {
 impl Connection {
     /// Runs one of the driver's own statements. No value of its rows may be null.
     pub async fn query(&mut self, sql: &str) -> Result<(Vec<Vec<String>>, Ending), WireError> {
+        self.query_with_names(sql).await.map(|(_, rows, ending)| (rows, ending))
+    }
+
+    /// Also returns the names of the columns. A null is an empty text.
+    pub async fn query_with_names(&mut self, sql: &str) -> Result<(Vec<String>, Vec<Vec<String>>, Ending), WireError> {
+        const NULL: u8 = 0xfb;
         self.wire.command(QUERY, sql.as_bytes()).await?;
         let first = self.wire.receive().await?;
         if first.starts_with(&[0]) {
-            return Ok((Vec::new(), Ending::read(first)?));
+            return Ok((Vec::new(), Vec::new(), Ending::read(first)?));
         }
         let count = Fields(first).count()?;
-        self.columns(count).await?;
+        let names = self.columns(count).await?.into_iter().map(|column| column.name).collect();
         let mut rows = Vec::new();
         loop {
             let payload = self.wire.receive().await?;
             if payload.starts_with(&[END_OF_ROWS]) {
-                return Ok((rows, Ending::read(payload)?));
+                return Ok((names, rows, Ending::read(payload)?));
             }
             let mut fields = Fields(payload);
-            let values = (0..count).map(|_| fields.counted().map(|text| String::from_utf8_lossy(text).into_owned()));
+            let values = (0..count).map(|_| {
+                if fields.0.starts_with(&[NULL]) {
+                    fields.take(1).map(|_| String::new())
+                } else {
+                    fields.counted().map(|text| String::from_utf8_lossy(text).into_owned())
+                }
+            });
             rows.push(values.collect::<Result<_, _>>()?);
         }
     }
@@ -108,9 +123,10 @@ impl Connection {
 }
 
 impl ColumnDefinition {
-    fn read(payload: &[u8], has_extended_types: bool) -> Result<Self, Malformed> {
+    pub fn read(payload: &[u8], has_extended_types: bool) -> Result<Self, Malformed> {
         const BINARY: u16 = 63;
         const UNSIGNED: u16 = 1 << 5;
+        const ZEROFILL: u16 = 1 << 6;
         let mut fields = Fields(payload);
         // The name comes after the catalog, the database and two names of the table, and before its original name.
         for _ in 0..4 {
@@ -121,7 +137,17 @@ impl ColumnDefinition {
         let is_json = has_extended_types && fields.counted()?.ends_with(b"\x01\x04json");
         let mut fields = Fields(fields.counted()?);
         let (character_set, width, code, flags) = (fields.u16()?, fields.u32()?, fields.u8()?, fields.u16()?);
-        Ok(Self { name, code, width, is_unsigned: flags & UNSIGNED != 0, is_binary: character_set == BINARY, is_json })
+        // A `YEAR` has that flag too.
+        let is_padded = flags & ZEROFILL != 0 && matches!(code, 1..=3 | 8 | 9) && width > 1;
+        Ok(Self {
+            name,
+            code,
+            width,
+            is_padded,
+            is_unsigned: flags & UNSIGNED != 0,
+            is_binary: character_set == BINARY,
+            is_json,
+        })
     }
 }
 

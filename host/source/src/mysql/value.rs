@@ -19,6 +19,11 @@ pub(super) enum Decoder {
         bytes: u8,
         is_unsigned: bool,
     },
+    /// An integer with `ZEROFILL`, which is a text of at least so many digits.
+    Padded {
+        bytes: u8,
+        digits: u8,
+    },
     Float,
     Double,
     Decimal,
@@ -32,15 +37,15 @@ pub(super) enum Decoder {
 }
 
 /// Why a value cannot be read.
-struct Fault(String);
+struct ValueFault(String);
 
-impl From<Malformed> for Fault {
+impl From<Malformed> for ValueFault {
     fn from(error: Malformed) -> Self {
         Self(error.to_string())
     }
 }
 
-impl From<&str> for Fault {
+impl From<&str> for ValueFault {
     fn from(why: &str) -> Self {
         Self(why.to_owned())
     }
@@ -56,16 +61,20 @@ pub(super) fn read_row(payload: &[u8], decoders: &[Decoder], batch: &mut Batch) 
         if head.get(1 + (at + 2) / 8).is_some_and(|nulls| nulls & (1 << ((at + 2) % 8)) != 0) {
             batch.end(Case::Null);
         } else {
-            decoder.read(&mut fields, batch).map_err(|Fault(why)| (at, why))?;
+            decoder.read(&mut fields, batch).map_err(|ValueFault(why)| (at, why))?;
         }
     }
     Ok(())
 }
 
 impl Decoder {
-    /// An error is the name of an unsupported type.
-    pub fn of(column: &ColumnDefinition) -> Result<Self, &'static str> {
-        let integer = |bytes| Self::Integer { bytes, is_unsigned: column.is_unsigned };
+    /// An error is the name of an unsupported type. A column of a `row_key` is never padded, because the record knows the
+    /// rows that have left by their numbers.
+    pub fn of(column: &ColumnDefinition, is_key: bool) -> Result<Self, &'static str> {
+        let integer = |bytes| match u8::try_from(column.width) {
+            Ok(digits) if column.is_padded && !is_key => Self::Padded { bytes, digits },
+            _ => Self::Integer { bytes, is_unsigned: column.is_unsigned },
+        };
         Ok(match column.code {
             1 if column.width == 1 => Self::Boolean,
             1 => integer(1),
@@ -99,7 +108,7 @@ impl Decoder {
             Self::Boolean | Self::Bit => "boolean",
             Self::Integer { .. } => "integer",
             Self::Float | Self::Double => "float",
-            Self::Decimal | Self::Text | Self::Date | Self::Time => "text",
+            Self::Padded { .. } | Self::Decimal | Self::Text | Self::Date | Self::Time => "text",
             Self::Bytes => "bytes",
             Self::Json => "json",
             Self::DateTime | Self::Timestamp => "timestamp",
@@ -115,7 +124,7 @@ impl Decoder {
         }
     }
 
-    fn read(self, fields: &mut Fields<'_>, batch: &mut Batch) -> Result<(), Fault> {
+    fn read(self, fields: &mut Fields<'_>, batch: &mut Batch) -> Result<(), ValueFault> {
         match self {
             Self::Boolean => match fields.u8()? {
                 number @ (0 | 1) => batch.push(&Value::Boolean(number == 1)),
@@ -128,6 +137,10 @@ impl Decoder {
             Self::Bit => batch.push(&Value::Boolean(matches!(fields.counted()?, [1 | b'1']))),
             Self::Integer { bytes, is_unsigned } => {
                 batch.push(&Value::Integer(integer(fields.take(bytes.into())?, is_unsigned)?));
+            }
+            Self::Padded { bytes, digits } => {
+                let number = u64::from_le_bytes(with_zeros(fields.take(bytes.into())?)?);
+                batch.add(Case::Text, &format!("{number:0width$}", width = usize::from(digits)));
             }
             Self::Float => batch.push(&Value::Float(widened(f32::from_le_bytes(fields.array()?)))),
             Self::Double => batch.push(&Value::Float(f64::from_le_bytes(fields.array()?))),
@@ -143,7 +156,7 @@ impl Decoder {
             }
             Self::Text | Self::Json => batch.add(Case::Text, text(fields.counted()?)?),
             Self::Bytes => batch.push(&Value::Bytes(fields.counted()?.to_vec())),
-            Self::Time => batch.add(Case::Text, &clock(microseconds(fields.counted()?)?).map_err(Fault)?),
+            Self::Time => batch.add(Case::Text, &clock(microseconds(fields.counted()?)?).map_err(ValueFault)?),
             Self::Date => {
                 date(moment(fields.counted()?)?, &mut batch.text);
                 batch.end(Case::Text);
@@ -157,7 +170,7 @@ impl Decoder {
     }
 }
 
-fn integer(raw: &[u8], is_unsigned: bool) -> Result<i64, Fault> {
+fn integer(raw: &[u8], is_unsigned: bool) -> Result<i64, ValueFault> {
     let is_negative = !is_unsigned && raw.last().is_some_and(|highest| *highest >= 0x80);
     let number = raw.iter().rev().fold(-i64::from(is_negative), |number, byte| (number << 8) | i64::from(*byte));
     if is_unsigned && number < 0 {
@@ -166,10 +179,10 @@ fn integer(raw: &[u8], is_unsigned: bool) -> Result<i64, Fault> {
     Ok(number)
 }
 
-fn text(raw: &[u8]) -> Result<&str, Fault> {
+fn text(raw: &[u8]) -> Result<&str, ValueFault> {
     std::str::from_utf8(raw).map_err(|error| {
         let from = error.valid_up_to() + 1;
-        Fault(format!("it is not valid UTF-8 from byte {from} on; correct the row, or select HEX(column)"))
+        ValueFault(format!("it is not valid UTF-8 from byte {from} on; correct the row, or select HEX(column)"))
     })
 }
 
@@ -180,7 +193,7 @@ fn with_zeros<const N: usize>(raw: &[u8]) -> Result<[u8; N], Malformed> {
     Ok(whole)
 }
 
-fn moment(raw: &[u8]) -> Result<PrimitiveDateTime, Fault> {
+fn moment(raw: &[u8]) -> Result<PrimitiveDateTime, ValueFault> {
     let [low, high, month, day, hour, minute, second, fraction @ ..] = with_zeros::<11>(raw)?;
     let at = Month::try_from(month)
         .and_then(|month| Date::from_calendar_date(u16::from_le_bytes([low, high]).into(), month, day))

@@ -2,6 +2,7 @@
 
 mod failure;
 mod lexer;
+mod origin;
 mod pool;
 mod rows;
 mod snapshot;
@@ -35,8 +36,8 @@ impl Snapshot for Transactions {
     fn describe<'a>(&'a self, query: &'a str, bound: BoundQuery) -> BoxFuture<'a, Result<Description, SourceError>> {
         Box::pin(async move {
             let transaction = self.for_query(query).await?;
-            let columns = rows::describe(query, &transaction, &bound).await?;
-            Ok(Description { columns, conventions: transaction.conventions.clone() })
+            let (columns, origin) = rows::describe(query, &transaction, &bound).await?;
+            Ok(Description { columns, origin, conventions: transaction.conventions.clone() })
         })
     }
 }

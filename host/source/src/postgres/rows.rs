@@ -9,11 +9,12 @@ use tokio_postgres::types::Type;
 use tokio_postgres::{Row, Statement};
 
 use super::failure::{broken_off, unprepared};
+use super::origin::{doubt_about_zone, spelling};
 use super::snapshot::Transaction;
 use super::value::{Decoder, Raw};
 use crate::query::BoundQuery;
 use crate::stream::{BATCH_BYTES, BatchSender, ROW_BYTES, StreamedRows, send_last, take_full};
-use crate::{Batch, Column, SourceError, Value};
+use crate::{Batch, Column, Origin, SourceError, Value};
 
 const GATHER_WITHIN: std::time::Duration = std::time::Duration::from_millis(20);
 
@@ -23,10 +24,10 @@ pub(super) async fn open(
     transaction: Arc<Transaction>,
     bound: BoundQuery,
 ) -> Result<StreamedRows, SourceError> {
-    let statement = prepare(query, &transaction, &bound).await?;
+    let (statement, origin) = prepare(query, &transaction, &bound).await?;
     let (columns, decoders) = described(query, &statement)?;
     let exact_types = decoders.iter().copied().map(Decoder::exact_type).collect();
-    Ok(StreamedRows::start(query, columns, exact_types, |batches| {
+    Ok(StreamedRows::start(query, columns, exact_types, origin, |batches| {
         read(query.to_owned(), transaction, statement, bound.values, decoders, batches)
     }))
 }
@@ -36,25 +37,34 @@ pub(super) async fn describe(
     query: &str,
     transaction: &Transaction,
     bound: &BoundQuery,
-) -> Result<Vec<Column>, SourceError> {
-    let statement = prepare(query, transaction, bound).await?;
+) -> Result<(Vec<Column>, Origin), SourceError> {
+    let (statement, origin) = prepare(query, transaction, bound).await?;
     // Rights on tables are tested only when a plan is started. Other errors may come from the missing parameters.
     let nothing: Vec<_> = bound.values.iter().map(|_| (&None::<&str> as _, Type::TEXT)).collect();
     match transaction.client().query_typed(&format!("EXPLAIN {}", bound.sql), &nothing).await {
         Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
             Err(unprepared(query, &bound.sql, &error))
         }
-        Ok(_) | Err(_) => Ok(described(query, &statement)?.0),
+        Ok(_) | Err(_) => Ok((described(query, &statement)?.0, origin)),
     }
 }
 
-async fn prepare(query: &str, transaction: &Transaction, bound: &BoundQuery) -> Result<Statement, SourceError> {
+async fn prepare(
+    query: &str,
+    transaction: &Transaction,
+    bound: &BoundQuery,
+) -> Result<(Statement, Origin), SourceError> {
     let prepared = transaction.client().prepare_typed(&bound.sql, &vec![Type::TEXT; bound.values.len()]).await;
     let statement = prepared.map_err(|error| unprepared(query, &bound.sql, &error))?;
     // For a type of the database's own, the library prepares statements that it never closes.
     let types = statement.columns().iter().map(tokio_postgres::Column::type_).chain(statement.params());
     transaction.reusable.fetch_and(types.map(Type::oid).all(|oid| Type::from_oid(oid).is_some()), Ordering::SeqCst);
-    Ok(statement)
+    let mut origin =
+        Origin { spellings: statement.columns().iter().map(spelling).collect(), ..transaction.origin.clone() };
+    origin
+        .doubts
+        .extend(doubt_about_zone(transaction.client(), bound).await.map_err(|error| broken_off(query, 0, &error))?);
+    Ok((statement, origin))
 }
 
 fn described(query: &str, statement: &Statement) -> Result<(Vec<Column>, Vec<Decoder>), SourceError> {

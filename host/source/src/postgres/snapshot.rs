@@ -13,8 +13,8 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 
 use super::failure;
 use super::pool::{Connection, Pool};
-use crate::SourceError;
 use crate::driver::Settings;
+use crate::{Origin, SourceError};
 
 /// The timeout for a trivial statement on a connection that may have died unnoticed.
 const QUICK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,6 +33,7 @@ pub(super) struct Transaction {
     url: String,
     pool: Pool,
     snapshot: String,
+    pub origin: Origin,
     /// Its time zone and its order of day and month, in words.
     pub conventions: String,
     /// No query runs in it, and none has failed.
@@ -61,15 +62,13 @@ impl Transactions {
         let url = self.url.clone();
         let (snapshot, server) = first.map(|first| (first.snapshot.as_str(), first.connection.server)).unzip();
         let statements = self.statements(snapshot);
-        let (connection, answers) = if let Some(kept) = self.pool.take(&url, server)
-            && let Ok(Ok(answers)) = tokio::time::timeout(QUICK_TIMEOUT, kept.client.simple_query(&statements)).await
+        let (connection, (origin, answers)) = if let Some(kept) = self.pool.take(&url, server)
+            && let Ok(Ok(answers)) = tokio::time::timeout(QUICK_TIMEOUT, start(&kept.client, first, &statements)).await
         {
             (kept, answers)
         } else {
             let new = self.pool.connect(query, &url, server).await?;
-            let answers = new
-                .client
-                .simple_query(&statements)
+            let answers = start(&new.client, first, &statements)
                 .await
                 .map_err(|error| failure::not_begun(query, snapshot.is_some(), &error))?;
             (new, answers)
@@ -82,6 +81,7 @@ impl Transactions {
             [0, 1, 2].map(|column| last.and_then(|row| row.try_get(column).ok()?).unwrap_or_default());
         Ok(Arc::new(Transaction {
             connection: Arc::new(connection),
+            origin,
             url,
             pool: self.pool.clone(),
             snapshot: snapshot.to_owned(),
@@ -115,6 +115,19 @@ impl Transactions {
         ];
         statements.into_iter().flatten().collect::<Vec<_>>().join("; ")
     }
+}
+
+/// Reads the server's position, and only then takes the snapshot.
+async fn start(
+    client: &Client,
+    first: Option<&Transaction>,
+    statements: &str,
+) -> Result<(Origin, Vec<SimpleQueryMessage>), tokio_postgres::Error> {
+    let origin = match first {
+        Some(first) => first.origin.clone(),
+        None => super::origin::read(client).await?,
+    };
+    Ok((origin, client.simple_query(statements).await?))
 }
 
 impl Transaction {

@@ -27,7 +27,7 @@ fn facts(file: &KeptFileSummary) -> String {
         format!("state     {} (job {})", file.state, file.job),
         format!("content   {}", file.keeping()),
     ];
-    lines.extend(file.approved_by.as_ref().zip(file.approved_at).map(|(by, at)| format!("approved  {at} by {by}")));
+    lines.extend(file.approver().zip(file.approved_at).map(|(by, at)| format!("approved  {at} by {by}")));
     lines.extend(file.waits_because.as_ref().map(|why| format!("note      {why}")));
     lines.join("\n  ")
 }

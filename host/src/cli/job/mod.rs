@@ -12,6 +12,7 @@ mod dismiss;
 mod download;
 mod edit;
 mod file;
+mod give_up;
 mod kept;
 mod list;
 mod look;
@@ -137,11 +138,20 @@ repeat the command."
     /// Such a file needs a person until it is delivered or dismissed. Dismissing sends nothing and cancels nothing, and the job
     /// can still be replaced afterwards.
     #[command(
-        after_help = "Examples:\n  waybill job dismiss PO-4711 --reason 'sent by mail instead' --as ada@example.com\n  \
+        after_help = "Examples:\n  waybill job dismiss PO-4711 --reason 'the order was withdrawn' --as ada@example.com\n  \
 waybill job dismiss --destination acme --reason 'test runs' --as ada@example.com\n\n\
 Exit code 0: none of them needs a person any more; 3: no such job; 4: one cannot be dismissed, such as an unknown outcome."
     )]
     Dismiss(dismiss::Dismiss),
+    /// Give a delivery up, so that nothing of it leaves or blocks, and say whether its rows are still owed.
+    ///
+    /// It cancels what is open, closes the problem and lets later jobs pass. An approver refuses a file with it.
+    #[command(
+        after_help = "Examples:\n  waybill job give-up PAY-0612 --rows written-off --reason 'paid by hand' --as ada@example.com\n  \
+waybill job give-up PAY-0612 --rows held --reason 'wrong amounts' --dry-run\n\n\
+Exit code 0: given up; 3: no such job; 4: it may have arrived, or --rows is needed; 5: it has not stopped yet, try again."
+    )]
+    GiveUp(give_up::GiveUp),
     /// Approve a kept file, an unusually small export, or the changed query of a scheduled job.
     ///
     /// Of a kept file, exactly the approved bytes leave. With `approval = true`, that takes a second person: somebody who has
@@ -154,7 +164,7 @@ Exit code 0: approved; 3: no such job; 4: refused, with the reason."
     Approve(super::holds::Approve),
     /// Let later jobs of an ordered destination pass a failed one, which can then no longer be replaced.
     #[command(
-        after_help = "Example:\n  waybill job release PO-4711 --reason 'paid by hand' --as ada@example.com\n\nIts serial number goes to the next job, unless a file with it may have arrived.\nExit code 0: released; 3: no such job; 4: it holds nothing up."
+        after_help = "Example:\n  waybill job release PO-4711 --reason 'the partner does not wait for it' --as ada@example.com\n\nIts serial number goes to the next job, unless a file with it may have arrived.\nExit code 0: released; 3: no such job; 4: it holds nothing up, or its rows need `job give-up`."
     )]
     Release(super::holds::WaitingJob),
     /// Deliver a job's file again, with a replacement job.
@@ -229,6 +239,7 @@ impl JobCommand {
             Self::Cancel(command) => Box::pin(command.run(backend, output)).await,
             Self::CancelMany(command) => Box::pin(command.run(backend, output)).await,
             Self::Dismiss(command) => Box::pin(command.run(backend, output)).await,
+            Self::GiveUp(command) => Box::pin(command.run(backend, output)).await,
             Self::Replace(command) => Box::pin(command.run(backend, output)).await,
             Self::Resend(command) => Box::pin(command.run(backend, output)).await,
             Self::ReplaceUnsent(command) => Box::pin(command.run(backend, output)).await,

@@ -5,11 +5,12 @@ use waybill_operations::command_line::command;
 use waybill_operations::{Action, JobRef};
 use waybill_rules::job::status::Role;
 
-use crate::cli::arguments::{By, OneJob, own};
+use crate::cli::arguments::{By, OneJob, duration, own};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub(in crate::cli) struct Replace {
     #[command(flatten)]
     pub target: OneJob,
@@ -31,6 +32,12 @@ pub(in crate::cli) struct Replace {
     /// Build the file anew with today's data, although the first one is kept.
     #[arg(long)]
     build_anew: bool,
+    /// Wait until the file is delivered, or until a person is needed.
+    #[arg(long)]
+    wait: bool,
+    /// Stop waiting after this time, such as 10min.
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "wait")]
+    timeout: Option<std::time::Duration>,
     #[command(flatten)]
     by: By,
 }
@@ -54,6 +61,16 @@ impl Replace {
             .await?;
         for note in &created.about.notes {
             output.say(note)?;
+        }
+        if self.wait {
+            output.follow(&created, || format!("Created: {}", created.sentence))?;
+            return super::watch::until_delivered(
+                &session,
+                created.about.replacement.to_string(),
+                self.timeout,
+                output,
+            )
+            .await;
         }
         let watch = command(&Action::Watch(JobRef { tenant: created.about.tenant, id: created.about.replacement }));
         output.answer(&created, || format!("Created: {}\nfollow it with: {watch}", created.sentence))?;

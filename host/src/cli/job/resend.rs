@@ -26,6 +26,9 @@ pub(in crate::cli) struct Resend {
     /// Of a set, send only the file with this name.
     #[arg(long, value_name = "NAME")]
     file: Option<String>,
+    /// Send it although the partner has accepted a part of the first copy.
+    #[arg(long)]
+    anyway: bool,
     /// Wait until the file is delivered, or until a person is needed.
     #[arg(long)]
     wait: bool,
@@ -38,9 +41,9 @@ pub(in crate::cli) struct Resend {
 
 impl Resend {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let Self { target, reason, name, file, wait, timeout, by } = self;
+        let Self { target, reason, name, file, anyway, wait, timeout, by } = self;
         let session = backend.open(Role::Api, &target.tenant, Some(&by)).await?;
-        let created = session.call(ResendJob { job: target.job, reason: Words(reason), name, file }).await?;
+        let created = session.call(ResendJob { job: target.job, reason: Words(reason), name, file, anyway }).await?;
         let job = created.about.job;
         let next = if wait { String::new() } else { format!("\nFollow it with: {}", command(&Action::Watch(job))) };
         output.answer(&created, || format!("Created: {}{next}", created.sentence))?;

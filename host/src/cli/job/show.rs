@@ -73,7 +73,7 @@ fn kept_and_resent(job: &JobSummary) -> Vec<String> {
         let state = if job.kept_files.len() > 1 { format!("{}, ", file.state) } else { String::new() };
         lines.push(format!("kept file     {}: {state}{}, {}", file.name, file.size(), file.keeping()));
     }
-    let approval = job.kept_files.last().and_then(|file| file.approved_by.as_ref().zip(file.approved_at));
+    let approval = job.kept_files.last().and_then(|file| file.approver().zip(file.approved_at));
     lines.extend(approval.map(|(by, at)| format!("approved      {at} by {by}")));
     lines.extend(job.differs_from_earlier.map(|differs| {
         format!("content       {} the earlier file", if differs { "differs from" } else { "the same as" })

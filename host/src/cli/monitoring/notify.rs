@@ -56,7 +56,7 @@ impl NotifyCommand {
             let (name, error) = (&settings.name, Channel::new(settings, console.clone())?.test().await.err());
             sentences.push(match &error {
                 None => format!("The server of {name} accepted the test message."),
-                Some(why) => format!("The test message was not sent through {name}: {why}."),
+                Some(why) => format!("The test of {name} failed: {why}."),
             });
             results.push((name, error));
         }

@@ -75,6 +75,10 @@ fn in_words(
             &format!("{} Its key is {}.", keyed.send.sentence(), keyed.row_key.join(", ")),
         );
     }
+    for (label, text) in profile.row_facts().into_iter().chain(profile.rows_question().map(|text| ("Jobs wait", text)))
+    {
+        fact(label, &text);
+    }
     fact("Format", profile.builder.trim_start_matches("builtin:"));
     for one in schedules {
         let next = one.next_runs.first().map(|at| format!("; next at {at}")).unwrap_or_default();

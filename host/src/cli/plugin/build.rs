@@ -21,9 +21,9 @@ use waybill_plugin::check_component;
 use waybill_rules::job::facts::Sha256;
 
 use self::made::Made;
-use self::steps::{Fault, Steps};
+use self::steps::{BuildFault, Steps};
 use super::sdk;
-use super::sources::{built_before, language_of};
+use super::sources::{built_before, language_of, note_inputs};
 use super::template::Language;
 use crate::cli::output::{Ended, Output};
 
@@ -112,7 +112,7 @@ impl Build {
                     files.push((part, file, made.map(|made| (made, one.sha256))));
                     built.push(one);
                 }
-                Err(Fault::Sources { what, said }) => {
+                Err(BuildFault::Sources { what, said }) => {
                     steps.end();
                     let reason = reason::reason(language, &said);
                     let before = built_before(&directory);
@@ -128,7 +128,7 @@ impl Build {
                     output.answer(&document, || format!("{reason}\nRefused: {what}{more}{}", left(&before)))?;
                     return Ok(Ended::Refused);
                 }
-                Err(Fault::Tools(error)) => return Err(error),
+                Err(BuildFault::Tools(error)) => return Err(error),
             }
         }
         steps.end();
@@ -203,7 +203,7 @@ async fn build(
     part: World,
     language: Language,
     tools: &Path,
-) -> Result<(tempfile::NamedTempFile, Built), Fault> {
+) -> Result<(tempfile::NamedTempFile, Built), BuildFault> {
     let began = tokio::time::Instant::now();
     let file = tempfile::Builder::new()
         .prefix(&format!(".{}-", part.name()))
@@ -211,20 +211,21 @@ async fn build(
         .permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))
         .tempfile_in(directory)
         .with_context(|| format!("{} is not writable", directory.display()))?;
-    match language {
+    let inputs = match language {
         Language::Rust => {
             sdk::refresh(directory, &directory.join(part.name()))?;
-            rust::build(steps, directory, part, file.path()).await?;
+            rust::build(steps, directory, part, file.path()).await?
         }
         Language::Javascript | Language::Typescript => {
-            javascript::build(steps, directory, part, tools, file.path()).await?;
+            javascript::build(steps, directory, part, tools, file.path()).await?
         }
         Language::Python => python::build(steps, directory, part, tools, file.path()).await?,
-    }
+    };
+    note_inputs(directory, part, &inputs).with_context(|| format!("{} is not writable", directory.display()))?;
     let bytes = std::fs::read(file.path()).with_context(|| format!("{} cannot be read", file.path().display()))?;
     let (length, sha256) = (bytes.len(), Sha256(sha2::Sha256::digest(&bytes).into()));
     check_component(bytes, part)
-        .map_err(|why| Fault::Sources { what: format!("the built {} {why}", part.noun()), said: String::new() })?;
+        .map_err(|why| BuildFault::Sources { what: format!("the built {} {why}", part.noun()), said: String::new() })?;
     let built = Built {
         part,
         language,

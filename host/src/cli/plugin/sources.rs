@@ -59,10 +59,39 @@ pub(super) fn outdated(bundle: &Path) -> Vec<String> {
             Some(built) if newest(&sources).is_some_and(|changed| changed > built) => {
                 said.push(format!("{}/ is newer than {component}: {build}", part.name()));
             }
-            Some(_) => {}
+            Some(built) => {
+                let changed = inputs(bundle, part).into_iter().flatten().find(|path| modified(path) > Some(built));
+                said.extend(changed.map(|path| format!("{} is newer than {component}: {build}", path.display())));
+            }
         }
     }
     said
+}
+
+/// Records the files and folders that a build has read, wherever they are. The paths start at the bundle, so that a
+/// copy of the whole tree looks at its own files.
+pub(super) fn note_inputs(bundle: &Path, part: World, paths: &[PathBuf]) -> std::io::Result<()> {
+    let real = bundle.canonicalize()?;
+    let relative = |path: &PathBuf| {
+        let mut below = real.ancestors().enumerate();
+        below.find_map(|(up, folder)| Some(Path::new(&"../".repeat(up)).join(path.strip_prefix(folder).ok()?)))
+    };
+    let list = serde_json::to_vec(&paths.iter().filter_map(relative).collect::<Vec<_>>())?;
+    std::fs::create_dir_all(bundle.join(".waybill"))?;
+    std::fs::write(list_of_inputs(bundle, part), list)
+}
+
+/// The files that [`note_inputs`] has recorded, and those in its folders. `None` if there is no record.
+pub(super) fn inputs(bundle: &Path, part: World) -> Option<Vec<PathBuf>> {
+    let listed: Vec<PathBuf> = serde_json::from_slice(&std::fs::read(list_of_inputs(bundle, part)).ok()?).ok()?;
+    let paths = listed.iter().map(|path| bundle.join(path));
+    let mut all: Vec<_> = paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect();
+    all.sort();
+    Some(all)
+}
+
+fn list_of_inputs(bundle: &Path, part: World) -> PathBuf {
+    bundle.join(format!(".waybill/{}-inputs.json", part.name()))
 }
 
 /// The components of an earlier build that are there.

@@ -42,6 +42,8 @@ pub struct NewToken<'a> {
     pub kind: TokenKind,
     pub grants: &'a Grants,
     pub by: &'a str,
+    /// The token or link with which this one is obtained.
+    pub obtained_with: Option<Uuid>,
     pub lasts: Duration,
     /// False if somebody merely typed the name.
     pub proves_name: bool,
@@ -61,8 +63,9 @@ pub struct Bearer {
 pub async fn create(pool: &Pool, token: &NewToken<'_>, digest: &[u8]) -> Result<(Uuid, Timestamp), StoreError> {
     let query = sqlx::query!(
         r#"-- store::create_token
-        INSERT INTO api_tokens (id, name, kind, grants, created_by, expires_at, sha256, proves_name)
-        VALUES (gen_random_uuid(), $1, $2, $3, $4, clock_timestamp() + make_interval(secs => $5), $6, $7)
+        INSERT INTO api_tokens (id, name, kind, grants, created_by, expires_at, sha256, proves_name, issuers)
+        VALUES (gen_random_uuid(), $1, $2, $3, $4, clock_timestamp() + make_interval(secs => $5), $6, $7,
+                ARRAY(SELECT $4::text UNION SELECT unnest(issuers_of(earlier)) FROM api_tokens AS earlier WHERE id = $8))
         RETURNING id, expires_at AS "expires_at!""#,
         token.name,
         token.kind as _,
@@ -70,7 +73,8 @@ pub async fn create(pool: &Pool, token: &NewToken<'_>, digest: &[u8]) -> Result<
         token.by,
         token.lasts.as_secs_f64(),
         digest,
-        token.proves_name
+        token.proves_name,
+        token.obtained_with
     );
     run!(pool, "create_token", query.fetch_one).map(|row| (row.id, row.expires_at.into()))
 }

@@ -60,6 +60,25 @@ pub async fn dismiss(pool: &Pool, tenant: Uuid, answer: Uuid, person: &str, reas
     run!(pool, "dismiss_answer", query.fetch_one)
 }
 
+/// Dismisses the destination's answers from before this one, and counts them.
+pub async fn dismiss_earlier(
+    pool: &Pool,
+    tenant: Uuid,
+    answer: Uuid,
+    person: &str,
+    reason: &str,
+) -> Result<u64, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::dismiss_earlier_answers
+           SELECT dismiss_earlier_answers($1, $2, $3, $4) AS "dismissed!""#,
+        tenant,
+        answer,
+        person,
+        reason
+    );
+    run!(pool, "dismiss_earlier_answers", query.fetch_one).map(i64::unsigned_abs)
+}
+
 /// Makes a round at the destination's folder due. False if the destination has no reader.
 pub async fn request_round(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(

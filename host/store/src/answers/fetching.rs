@@ -63,10 +63,22 @@ pub async fn finish(pool: &Pool, round: Round, problem: Option<&str>) -> Result<
     run!(pool, "finish_answer_folder", query.execute).map(drop)
 }
 
+/// Makes another round due after this time, for the files that this one has left.
+pub async fn go_on_after(pool: &Pool, round: Round, wait: Duration) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::go_on_with_answers
+         UPDATE answer_folders SET due_at = clock_timestamp() + make_interval(secs => $2) WHERE destination_id = $1",
+        round.destination,
+        wait.as_secs_f64()
+    );
+    run!(pool, "go_on_with_answers", query.execute).map(drop)
+}
+
 /// The result of [`note_listing`].
 pub struct NewFiles {
     pub listed_at: OffsetDateTime,
-    /// The places in the listing, from 0, of the files that have not been fetched.
+    /// The places in the listing, from 0, of the files that have not been fetched. If they are many, those that seem
+    /// to be older than the destination's first job come last.
     pub places: Vec<i32>,
 }
 
@@ -75,6 +87,15 @@ pub struct NewFiles {
 pub async fn note_listing(pool: &Pool, round: Round, digest: &str, files: &[Entry]) -> Result<NewFiles, StoreError> {
     let names: Vec<String> = files.iter().map(|file| file.name.clone()).collect();
     let (sizes, times): (Vec<i64>, Vec<i64>) = files.iter().map(|file| (told(file.bytes), told(file.modified))).unzip();
+    let query = sqlx::query_scalar!(
+        "-- store::pass_over_old_answers
+         SELECT pass_over_old_answers($1, $2, $3, $4)",
+        round.destination,
+        &names,
+        &sizes,
+        &times
+    );
+    let first_job = run!(pool, "pass_over_old_answers", query.fetch_one)?;
     let query = sqlx::query_as!(
         NewFiles,
         r#"-- store::note_answer_listing
@@ -86,13 +107,14 @@ pub async fn note_listing(pool: &Pool, round: Round, digest: &str, files: &[Entr
                    SELECT FROM answers AS known
                    WHERE (known.destination_id, known.name, listed_bytes, listed_modified) = ($1, file.name, file.bytes, file.modified)
                      AND (upload_id IS NOT NULL OR dismissed_at IS NOT NULL OR (NOT $5 AND rules ->> 'digest' = $6)))
-               ORDER BY place) AS "places!""#,
+               ORDER BY count(*) OVER () > 100 AND file.modified < $7, place) AS "places!""#,
         round.destination,
         &names,
         &sizes,
         &times,
         round.was_requested,
-        digest
+        digest,
+        first_job.map(OffsetDateTime::unix_timestamp)
     );
     run!(pool, "note_answer_listing", query.fetch_one)
 }

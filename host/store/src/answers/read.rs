@@ -16,7 +16,8 @@ use crate::database::timestamp::Timestamp;
 
 /// A file that was fetched from a partner.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
-pub struct Answer {
+#[schemars(rename = "Answer")]
+pub struct FetchedAnswer {
     pub answer: Uuid,
     pub destination: Uuid,
     pub destination_name: String,
@@ -66,7 +67,7 @@ pub struct Filter {
 }
 
 /// A tenant's answers, newest first.
-pub async fn list(pool: &Pool, tenant: Uuid, filter: Filter, most: u16) -> Result<Vec<Answer>, StoreError> {
+pub async fn list(pool: &Pool, tenant: Uuid, filter: Filter, most: u16) -> Result<Vec<FetchedAnswer>, StoreError> {
     // Each branch has an index of its own, and only one of them runs.
     let query = sqlx::query_scalar!(
         r#"-- store::list_answers
@@ -99,7 +100,7 @@ pub async fn with_id_in(
     tenant: Uuid,
     destinations: Option<&[Uuid]>,
     ids: &RangeInclusive<Uuid>,
-) -> Result<Vec<Answer>, StoreError> {
+) -> Result<Vec<FetchedAnswer>, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::answers_with_id_in
          SELECT id FROM answers WHERE tenant_id = $1 AND id BETWEEN $2 AND $3 AND coalesce(destination_id = ANY ($4), true) LIMIT 2",
@@ -111,7 +112,7 @@ pub async fn with_id_in(
     described(pool, &run!(pool, "answers_with_id_in", query.fetch_all)?).await
 }
 
-async fn described(pool: &Pool, ids: &[Uuid]) -> Result<Vec<Answer>, StoreError> {
+async fn described(pool: &Pool, ids: &[Uuid]) -> Result<Vec<FetchedAnswer>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::describe_answers
            SELECT jsonb_build_object(
@@ -120,7 +121,7 @@ async fn described(pool: &Pool, ids: &[Uuid]) -> Result<Vec<Answer>, StoreError>
                       'is_kept', EXISTS (SELECT FROM uploads WHERE id = answer.upload_id AND removed_at IS NULL),
                       'state', coalesce(outcome, 'reading'), 'problem', problem, 'reader', reader, 'reader_digest', encode(reader_digest, 'hex'),
                       'signed_by', signed_by, 'was_encrypted', was_encrypted, 'part_count', parts.count, 'untied_parts', parts.untied,
-                      'needs_person', needs_person, 'dismissed_by', dismissed_by, 'dismissed_because', dismissed_because) AS "answer!: Json<Answer>"
+                      'needs_person', needs_person, 'dismissed_by', dismissed_by, 'dismissed_because', dismissed_because) AS "answer!: Json<FetchedAnswer>"
            FROM answers AS answer,
                 LATERAL (SELECT count(*), count(*) FILTER (WHERE job_id IS NULL) AS untied FROM answer_parts WHERE answer_id = answer.id) AS parts
            WHERE id = ANY ($1) ORDER BY listed_at DESC, id DESC"#,
@@ -158,6 +159,9 @@ pub struct AnswerPart {
     /// How many rows or groups it names, and how many of those it refuses.
     pub named_rows: u64,
     pub refused_rows: u64,
+    /// How many of the refusals are of groups.
+    #[serde(default)]
+    pub refused_groups: u64,
     /// The job that it is tied to.
     pub job: Option<Uuid>,
     pub delivery_key: Option<String>,
@@ -192,6 +196,7 @@ pub async fn parts(pool: &Pool, answer: Option<Uuid>, jobs: &[Uuid], most: u16) 
            SELECT jsonb_build_object(
                       'answer', answer.id, 'answer_name', name, 'fetched_at', listed_at, 'part', number, 'quoted', quote, 'result', file_result,
                       'code', file_code, 'named_rows', named_rows, 'refused_rows', refusals, 'job', job_id,
+                      'refused_groups', (SELECT count(*) FROM answer_rows WHERE part_id = part.id AND result <> 'accepted' AND result = 'refused' AND is_group),
                       'delivery_key', (SELECT delivery_key FROM export_jobs WHERE id = part.job_id), 'tied_by', tied_by, 'decided_by', decided_by,
                       'decided_because', decided_because, 'why_untied', why_untied, 'fitting_jobs', fitting_jobs) AS "part!: Json<AnswerPart>"
            FROM answer_parts AS part JOIN answers AS answer ON answer.id = part.answer_id

@@ -74,11 +74,14 @@ pub struct RecordedFinding {
     pub quote: Option<String>,
     /// What that word is, if it comes from the answer's name.
     pub quoted_as: Option<TieBy>,
-    /// `file`, `row` or `group`.
+    /// `file`, `row`, `group`, `count` or `total`.
     pub subject: &'static str,
     /// The digest of what names the row or the group.
     pub digest: Option<Uuid>,
     pub words: Option<Vec<String>>,
+    /// The number of rows of a count or a total.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub counted: Option<u64>,
     pub result: AnswerResult,
     pub code: String,
     pub reason: Option<String>,
@@ -126,4 +129,51 @@ pub async fn finish(pool: &Pool, reading: Reading, end: &ReadingEnd) -> Result<b
         was_encrypted
     );
     run!(pool, "finish_reading", query.fetch_one)
+}
+
+/// The key of a delivery that one of these words names, or that had one of these rows.
+pub async fn delivery_quoted_by(
+    pool: &Pool,
+    round: Round,
+    words: &[String],
+    rows: &[Uuid],
+) -> Result<Option<String>, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::delivery_quoted_by
+         SELECT delivery_quoted_by($1, $2, $3)",
+        round.destination,
+        words,
+        rows
+    );
+    run!(pool, "delivery_quoted_by", query.fetch_one)
+}
+
+/// An unreadable answer that may be the beginning of a later one.
+pub struct ShorterAnswer {
+    pub id: Uuid,
+    pub bytes: i64,
+    pub sha256: Vec<u8>,
+}
+
+/// The unreadable answers that need a person, have the name of this one, and are shorter.
+pub async fn shorter_answers(pool: &Pool, answer: Uuid) -> Result<Vec<ShorterAnswer>, StoreError> {
+    let query = sqlx::query_as!(
+        ShorterAnswer,
+        r#"-- store::shorter_answers
+           SELECT earlier.id, earlier.bytes AS "bytes!", earlier.sha256 AS "sha256!"
+           FROM answers AS later JOIN answers AS earlier USING (destination_id, name)
+           WHERE later.id = $1 AND earlier.needs_person AND earlier.outcome = 'unreadable' AND earlier.bytes < later.bytes"#,
+        answer
+    );
+    run!(pool, "shorter_answers", query.fetch_all)
+}
+
+pub async fn retire_incomplete(pool: &Pool, incomplete: Uuid, whole: Uuid) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::retire_incomplete_answer
+         SELECT FROM retire_incomplete_answer($1, $2)",
+        incomplete,
+        whole
+    );
+    run!(pool, "retire_incomplete_answer", query.execute).map(drop)
 }

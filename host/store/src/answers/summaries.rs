@@ -40,6 +40,10 @@ pub struct Standing {
     pub has_rows_to_list: bool,
     /// The partner has both refused and accepted the file, or a row in it.
     pub is_disputed: bool,
+    /// The partner counts fewer rows than the file had, or more refusals than it names.
+    pub counts_disagree: bool,
+    /// The result is `partly_accepted` only because a part is refused. No answer says that the rest was accepted.
+    pub shows_no_acceptance: bool,
     /// It is partly accepted, and what was refused is neither released nor dismissed.
     pub needs_person: bool,
     /// The name of the latest answer that changed the standing.

@@ -11,6 +11,7 @@ SELECT jsonb_build_object('asked', asked.id, 'job', job.id, 'standing', jsonb_st
            'has_rows_to_release', refused.releasable > 0 AND NOT said.is_disputed AND NOT lost.since,
            'may_have_left_again', refused.releasable > 0 AND lost.since, 'was_accepted', said.was_accepted,
            'has_rows_to_list', said.result IN ('partly_accepted', 'refused') OR said.pending_rows > 0,
+           'counts_disagree', said.counts_disagree, 'shows_no_acceptance', said.shows_no_acceptance,
            'is_disputed', said.is_disputed OR refused.disputed > 0,
            'needs_person', CASE WHEN said.result = 'partly_accepted' THEN has_open_refusals(job.id) END,
            'answer', (SELECT name FROM answers WHERE id = said.answer_id), 'answered_at', said.answered_at,
@@ -28,6 +29,7 @@ LEFT JOIN LATERAL count_refused_rows(CASE WHEN said.result = 'partly_accepted' A
 LEFT JOIN LATERAL (SELECT was_lost_since(job.publish_intended_at) WHERE refused.releasable > 0) AS lost (since) ON true
 -- No answer is awaited for a file whose period had ended before its destination got a reader.
 LEFT JOIN LATERAL (SELECT until FROM (SELECT job.delivery_authorized_at + make_interval(secs => asked.period_seconds)) AS period (until)
-                   WHERE coalesce(said.result, 'received') = 'received' AND job.status IN ('Completed', 'OutcomeUnknown')
+                   WHERE (coalesce(said.result, 'received') = 'received' OR (said.result = 'partly_accepted' AND said.pending_rows > 0))
+                     AND job.status IN ('Completed', 'OutcomeUnknown')
                      AND job.purged_at IS NULL AND until > asked.fetched_since) AS awaited ON true
 WHERE said.job_id IS NOT NULL OR awaited.until IS NOT NULL

@@ -5,6 +5,7 @@ use std::future::ready;
 
 use uuid::Uuid;
 use waybill_rules::job::evidence::Evidence;
+use waybill_rules::job::evidence_codes;
 
 use crate::database::boundary::{AskTheRow, Boundary};
 use crate::database::error::StoreError;
@@ -24,7 +25,7 @@ pub async fn append_evidence(
     evidence: &Evidence,
 ) -> Result<Write<i64>, StoreError> {
     let detail =
-        storable::document(serde_json::to_value(evidence).map_err(|error| StoreError::unreadable(ACT, error))?);
+        storable::document(evidence_codes::to_stored(evidence).map_err(|error| StoreError::unreadable(ACT, error))?);
     let observed_by = observed_by.to_owned();
     let boundary = Boundary {
         act: ACT,

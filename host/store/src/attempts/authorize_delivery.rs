@@ -18,7 +18,7 @@ const ACT: &str = "authorize_delivery";
 
 /// What a worker asks to deliver.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Delivery {
+pub struct FileToAuthorize {
     pub job: Uuid,
     pub attempt: Uuid,
     /// The built file under its final name, relative to the destination's directory.
@@ -62,7 +62,7 @@ pub enum Authorization {
 /// it returns `Authorized`.
 pub async fn authorize_delivery(
     pool: &Pool,
-    delivery: Delivery,
+    delivery: FileToAuthorize,
     rows: Option<u64>,
 ) -> Result<Authorization, StoreError> {
     let bytes = i64::try_from(delivery.expected.bytes).map_err(|error| StoreError::unreadable(ACT, error))?;
@@ -71,7 +71,7 @@ pub async fn authorize_delivery(
         "expected": delivery.expected,
         "rows": rows.and_then(|rows| i64::try_from(rows).ok()), "endpoint": delivery.endpoint, "directory": delivery.directory,
     });
-    let Delivery { job, attempt, ref expected, reused, .. } = delivery;
+    let FileToAuthorize { job, attempt, ref expected, reused, .. } = delivery;
     let boundary = Boundary {
         act: ACT,
         job,
@@ -121,7 +121,7 @@ struct Place {
 }
 
 impl Place {
-    fn of(delivery: &Delivery) -> Self {
+    fn of(delivery: &FileToAuthorize) -> Self {
         Self {
             endpoint: delivery.endpoint.to_lowercase(),
             directory: fold_name(delivery.directory.trim_end_matches('/')),
@@ -130,7 +130,7 @@ impl Place {
     }
 }
 
-async fn refusal(pool: &Pool, delivery: &Delivery, found: JobSnapshot) -> Result<Authorization, StoreError> {
+async fn refusal(pool: &Pool, delivery: &FileToAuthorize, found: JobSnapshot) -> Result<Authorization, StoreError> {
     if !found.is(Status::Running, delivery.attempt) || !found.history_known {
         return Ok(Authorization::NotOwner(found));
     }
@@ -150,7 +150,7 @@ async fn refusal(pool: &Pool, delivery: &Delivery, found: JobSnapshot) -> Result
 }
 
 /// Destination and final name of an earlier job of the key that this one differs from.
-async fn differing(pool: &Pool, delivery: &Delivery) -> Result<Option<(Uuid, Option<String>)>, StoreError> {
+async fn differing(pool: &Pool, delivery: &FileToAuthorize) -> Result<Option<(Uuid, Option<String>)>, StoreError> {
     let place = Place::of(delivery);
     let mut connection = pool.acquire(ACT).await?;
     let row = sqlx::query!(

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 use waybill_rules::job::evidence::Evidence;
+use waybill_rules::job::evidence_codes;
 use waybill_rules::job::status::{FailureReason, Status};
 
 use crate::database::boundary::{AskTheRow, Boundary, landed_if};
@@ -63,7 +64,7 @@ pub struct Finish {
 /// It is refused if recovery took the job over first. Then neither is recorded, and the attempt may only append evidence.
 pub async fn finish_delivery(pool: &Pool, finish: Finish, receipt: Option<&Evidence>) -> Result<Write<()>, StoreError> {
     let receipt = receipt
-        .map(serde_json::to_value)
+        .map(evidence_codes::to_stored)
         .transpose()
         .map_err(|error| StoreError::unreadable("finish_delivery", error))?
         .map(storable::document);

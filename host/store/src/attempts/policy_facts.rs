@@ -132,7 +132,7 @@ pub async fn policy_facts(
 pub async fn job_conditions(pool: &Pool, job: Uuid) -> Result<Conditions, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::job_conditions
-           SELECT job_conditions(job) || name_wait_conditions(job) AS "conditions!: Json<Conditions>"
+           SELECT job_conditions(job) AS "conditions!: Json<Conditions>"
            FROM export_jobs AS job WHERE id = $1"#,
         job
     );

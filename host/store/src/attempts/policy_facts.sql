@@ -24,7 +24,7 @@ SELECT job.status,
        destination.rules,
        EXISTS (SELECT FROM destination_limits WHERE destination_id = destination.id AND sessions IS NOT NULL) AS "sessions_limited!",
        job.trace_parent,
-       job_conditions(job) || name_wait_conditions(job) AS "conditions!: Json<Conditions>"
+       job_conditions(job) AS "conditions!: Json<Conditions>"
 FROM here
 CROSS JOIN export_jobs AS job
 JOIN destinations AS destination ON destination.id = job.destination_id

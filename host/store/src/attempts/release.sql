@@ -18,12 +18,6 @@ event AS (
            CASE status WHEN 'Stopped' THEN 'Stopped' WHEN 'Failed' THEN 'AttemptsExhausted' ELSE 'ReleasedByWorker' END,
            $5, $6, clock_timestamp()
     FROM released),
-message AS (
-    SELECT gen_random_uuid() AS message_id, id, priority, woken_at FROM released WHERE status = 'Queued'),
-wake AS (
-    INSERT INTO outbox (message_id, kind, job_id, created_at)
-    SELECT message_id, 'ExportReady', id, clock_timestamp() FROM message),
-ready AS (
-    INSERT INTO outbox_claims (message_id, priority, ready_at)
-    SELECT message_id, priority, woken_at FROM message)
-SELECT status AS "status!" FROM released
+woken AS (
+    SELECT count(*) FROM (SELECT * FROM released WHERE status = 'Queued' OFFSET 0) AS queued, add_wakeup(id, priority, woken_at))
+SELECT status AS "status!" FROM released, woken

@@ -163,8 +163,9 @@ async fn prepare_session(
     let settings = format!(
         "SET default_transaction_isolation = 'read committed'; SET statement_timeout = {}; SET jit = off; \
          SET max_parallel_workers_per_gather = 0; \
-         SET idle_in_transaction_session_timeout = '30s'; SET timezone = 'UTC'; {plans} {DURABLE}",
-        statement_timeout.as_millis()
+         SET idle_in_transaction_session_timeout = '30s'; SET timezone = 'UTC'; SET waybill.release = '{}'; {plans} {DURABLE}",
+        statement_timeout.as_millis(),
+        env!("CARGO_PKG_VERSION")
     );
     connection.execute(sqlx::AssertSqlSafe(settings)).await?;
     match witness {

@@ -14,7 +14,7 @@ pub async fn clear_pause(pool: &Pool, destination: Uuid) -> Result<bool, StoreEr
         "-- store::clear_pause
          UPDATE destinations
          SET pause_failures = 0, paused_at = NULL, paused_until = NULL, probe_job_id = NULL, probe_until = NULL
-         WHERE id = $1 AND pause_failures > 0",
+         WHERE id = $1 AND pause_failures > 0 AND (asked_wait_until > clock_timestamp()) IS NOT TRUE",
         destination
     )
     .execute(&mut *connection)

@@ -68,3 +68,14 @@ pub async fn pause_destination(pool: &Pool, destination: Uuid, job: Uuid) -> Res
     .map_err(|error| StoreError::sort(ACT, error))?;
     Ok(if known { PauseOutcome::AlreadyPaused } else { PauseOutcome::Absent })
 }
+
+/// Lets no job start at the destination for as long as its server has asked.
+pub async fn pause_as_asked(pool: &Pool, destination: Uuid, wait: Duration) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::pause_as_asked
+         SELECT FROM pause_as_asked($1, make_interval(secs => $2))",
+        destination,
+        wait.as_secs_f64()
+    );
+    crate::database::statement::run!(pool, "pause_as_asked", query.execute).map(drop)
+}

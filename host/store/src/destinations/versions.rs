@@ -60,6 +60,7 @@ pub struct ServedVersion<'a> {
     pub typed_parameters: &'a [String],
     pub description: &'a BTreeMap<String, String>,
     pub schedules: &'a [Schedule],
+    pub receiver: String,
     #[serde(skip)]
     pub expected_files: Option<&'a ExpectedFiles>,
     #[serde(skip)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use time::OffsetDateTime;
 use uuid::Uuid;
-use waybill_rules::job::evidence::Evidence;
+use waybill_rules::job::evidence_codes;
 use waybill_rules::job::model::{ClaimedJob, Replacement};
 use waybill_rules::job::on_record::AttemptOnRecord;
 use waybill_rules::job::status::{EventKind, Status};
@@ -26,7 +26,7 @@ pub async fn attempt_on_record(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<
     for event in events_of(pool, job).await?.into_iter().filter(|event| event.attempt == attempt) {
         let Some(detail) = event.detail else { continue };
         match event.kind {
-            EventKind::DeliveryEvidence => evidence.extend(serde_json::from_value::<Evidence>(detail)),
+            EventKind::DeliveryEvidence => evidence.extend(evidence_codes::from_stored(detail)),
             EventKind::PublishIntended => {
                 publish_intended = detail.get("form").and_then(|form| serde_json::from_value(form.clone()).ok());
             }

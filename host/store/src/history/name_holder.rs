@@ -1,4 +1,4 @@
-//! Finds the delivery that last held a reused final name.
+//! Finds the delivery that last held a final name.
 
 use uuid::Uuid;
 use waybill_rules::job::names::fold_name;
@@ -8,8 +8,13 @@ use super::key_history::FinalPlace;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// Returns `None` if no delivery held the name, this job's own key holds it, or its holder does not allow reuse.
-pub async fn name_holder(pool: &Pool, job: Uuid, place: FinalPlace<'_>) -> Result<Option<NameHolder>, StoreError> {
+/// Returns `None` if no delivery held the name, this job's own key holds it, or the name `is_reused` and its holder does not allow that.
+pub async fn name_holder(
+    pool: &Pool,
+    job: Uuid,
+    place: FinalPlace<'_>,
+    is_reused: bool,
+) -> Result<Option<NameHolder>, StoreError> {
     const ACT: &str = "name_holder";
     let mut connection = pool.acquire(ACT).await?;
     sqlx::query_as!(
@@ -20,9 +25,9 @@ pub async fn name_holder(pool: &Pool, job: Uuid, place: FinalPlace<'_>) -> Resul
            FROM final_names AS held
            JOIN export_jobs AS own ON (own.tenant_id, own.delivery_key) <> (held.tenant_id, held.delivery_key)
            WHERE own.id = $1 AND name_spaces_overlap(held.endpoint, $2) AND held.directory = $3 AND held.folded_name = $4
-             AND name_is_handed_on(held)
+             AND (NOT $5 OR name_is_handed_on(held))
            ORDER BY name_is_busy(held) DESC, held.held_since DESC
            LIMIT 1"#,
-        job, place.endpoint.to_lowercase(), fold_name(place.directory.trim_end_matches('/')), fold_name(place.last_part)
+        job, place.endpoint.to_lowercase(), fold_name(place.directory.trim_end_matches('/')), fold_name(place.last_part), is_reused
     ).fetch_optional(&mut *connection).await.map_err(|error| StoreError::sort(ACT, error))
 }

@@ -16,13 +16,5 @@ created AS (
                              created_by, woken_at, known_system, known_timeline, trace_parent)
     SELECT $1, $2, 'Queued', 1, $3, $4, $5, $6, $7, $8, greatest(clock_timestamp(), $5), here.system, here.timeline, $14
     FROM here
-    RETURNING id, priority, woken_at),
-message AS (
-    SELECT gen_random_uuid() AS message_id, id, priority, woken_at FROM created),
-wake AS (
-    INSERT INTO outbox (message_id, kind, job_id, created_at)
-    SELECT message_id, 'ExportReady', id, clock_timestamp() FROM message),
-ready AS (
-    INSERT INTO outbox_claims (message_id, priority, ready_at)
-    SELECT message_id, priority, woken_at FROM message)
-SELECT id AS "id!" FROM message
+    RETURNING id, priority, woken_at)
+SELECT id AS "id!" FROM created, add_wakeup(id, priority, woken_at)

@@ -19,6 +19,8 @@ pub enum Approval {
     NotIdentified,
     /// The caller has created or edited a job of this delivery.
     SamePerson,
+    /// Such a person has issued the caller's token, which the destination does not allow.
+    TokenFromAuthor,
     /// A second person must name the checksum.
     ChecksumMissing,
     /// The file that waits has another checksum than the one that was named.
@@ -32,15 +34,17 @@ pub async fn approve(
     by: &str,
     is_identified: bool,
     checksum: Option<Sha256>,
+    token: Option<Uuid>,
 ) -> Result<Approval, StoreError> {
     let checksum = checksum.map(|checksum| checksum.0.to_vec());
     let query = sqlx::query_scalar!(
         r#"-- store::approve_kept_file
-           SELECT approve_kept_file($1, $2, $3, $4) AS "outcome!""#,
+           SELECT approve_with_token($1, $2, $3, $4, $5) AS "outcome!""#,
         job,
         by,
         is_identified,
-        checksum
+        checksum,
+        token
     );
     outcome("approve_kept_file", run!(pool, "approve_kept_file", query.fetch_one)?)
 }

@@ -13,7 +13,7 @@ use crate::database::found::JobSnapshot;
 use crate::database::pools::Pool;
 use crate::database::write::Write;
 use crate::history::recorded::OwnEvent;
-use crate::outcomes::decision::Decision;
+use crate::outcomes::decision::OutcomeDecision;
 
 const ACT: &str = "correct";
 
@@ -59,7 +59,7 @@ pub struct Correction {
     /// The attempt whose record is wrong.
     pub attempt: Uuid,
     pub corrected: CorrectedOutcome,
-    pub decision: Decision,
+    pub decision: OutcomeDecision,
 }
 
 /// Why nothing was corrected.

@@ -2,7 +2,7 @@
 
 /// A person's decision about a job's outcome. None of its fields is empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Decision {
+pub struct OutcomeDecision {
     by: String,
     reason: String,
     evidence_ref: String,
@@ -15,7 +15,7 @@ pub struct WordsMissing {
     pub missing: &'static str,
 }
 
-impl Decision {
+impl OutcomeDecision {
     /// Trims the three texts, and fails if one is empty.
     pub fn new(by: &str, reason: &str, evidence_ref: &str) -> Result<Self, WordsMissing> {
         let words = |text: &str, missing| match text.trim() {
@@ -51,8 +51,10 @@ mod tests {
 
     #[test]
     fn a_decision_without_a_word_names_the_missing_one() {
-        assert_eq!(Decision::new("Ada", "  ", "case 7").unwrap_err().missing, "the reason");
-        assert!(Decision::new("", "seen at the partner", "case 7").unwrap_err().to_string().contains("the name"));
-        assert_eq!(Decision::new(" Ada ", "seen", "case 7").unwrap().by(), "Ada");
+        assert_eq!(OutcomeDecision::new("Ada", "  ", "case 7").unwrap_err().missing, "the reason");
+        assert!(
+            OutcomeDecision::new("", "seen at the partner", "case 7").unwrap_err().to_string().contains("the name")
+        );
+        assert_eq!(OutcomeDecision::new(" Ada ", "seen", "case 7").unwrap().by(), "Ada");
     }
 }

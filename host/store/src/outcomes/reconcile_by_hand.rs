@@ -14,7 +14,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::write::Write;
 use crate::history::recorded::OwnEvent;
-use crate::outcomes::decision::Decision;
+use crate::outcomes::decision::OutcomeDecision;
 
 const ACT: &str = "reconcile_by_hand";
 
@@ -27,7 +27,7 @@ pub struct ReconciliationByHand {
     pub attempt: Uuid,
     /// True: the partner has the file. False: it has not, and this attempt can no longer bring it.
     pub delivered: bool,
-    pub decision: Decision,
+    pub decision: OutcomeDecision,
     /// When to look again, where an acknowledgment may still come.
     pub look_after: Duration,
     /// How long it may still come, where the contract has one.

@@ -35,6 +35,9 @@ pub struct Incident {
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct IncidentFile {
+    pub tenant: Option<Uuid>,
+    /// Null while the installation has only one tenant.
+    pub tenant_name: Option<String>,
     pub destination: Uuid,
     pub destination_name: String,
     pub job: Option<Uuid>,
@@ -86,13 +89,17 @@ pub async fn send_test(pool: &Pool, channel: &str) -> Result<Option<Uuid>, Store
 pub struct Progress {
     pub is_sent: bool,
     pub last_error_code: Option<String>,
+    /// For whom the server of its channel refused the latest mail.
+    pub refused_recipients: Vec<String>,
 }
 
 pub async fn progress(pool: &Pool, message: Uuid) -> Result<Progress, StoreError> {
     let query = sqlx::query_as!(
         Progress,
         r#"-- store::message_progress
-           SELECT finished_at IS NOT NULL AS "is_sent!", last_error_code FROM outbox_claims WHERE message_id = $1"#,
+           SELECT finished_at IS NOT NULL AS "is_sent!", last_error_code,
+                  ARRAY(SELECT jsonb_object_keys(refused_recipients) FROM webhooks WHERE 'notify:' || name = channel) AS "refused_recipients!"
+           FROM outbox_claims WHERE message_id = $1"#,
         message
     );
     run!(pool, "message_progress", query.fetch_one)
@@ -110,4 +117,19 @@ pub async fn has_unsent_beginning(pool: &Pool, message: Uuid, incident: i64) -> 
         incident
     );
     run!(pool, "has_unsent_beginning", query.fetch_one)
+}
+
+/// Records for whom the server of a channel refused the latest mail, and with which replies.
+pub async fn record_refused_recipients(
+    pool: &Pool,
+    channel: &str,
+    refused: &BTreeMap<String, String>,
+) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::record_refused_recipients
+         UPDATE webhooks SET refused_recipients = $2 WHERE name = $1",
+        channel,
+        serde_json::json!(refused)
+    );
+    run!(pool, "record_refused_recipients", query.execute).map(drop)
 }

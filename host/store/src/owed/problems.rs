@@ -21,6 +21,8 @@ pub enum FileState {
     Contradicted,
     /// It was delivered, and the partner refused some of its rows.
     RowsRefused,
+    /// It has ended, and rows that it found do not leave until a person acts.
+    RowsOwed,
     /// It may or may not have arrived.
     Unknown,
     Failed,
@@ -37,7 +39,11 @@ pub enum FileState {
     Waiting,
     /// It will be due, and has no job yet.
     Planned,
+    /// It has ended, and rows that it found go into a later file.
+    RowsToFollow,
     Delivered,
+    /// It failed or was refused, and each of its rows has since arrived in another file or been written off.
+    RowsSettled,
     NothingToSend,
     /// A person has said that nobody needs to act on it.
     Dismissed,
@@ -166,6 +172,7 @@ pub enum DismissalOutcome {
     AnotherIsOpen,
     NothingToDismiss,
     OutcomeUnknown,
+    RowsOwed,
     /// Another job of the delivery shows how it stands.
     AnotherJob,
 }

@@ -23,13 +23,5 @@ created AS (
     SELECT $1, original.tenant_id, 'Queued', 1, original.destination_id, original.scope, original.priority,
            original.delivery_key, original.id, $4, $5, $6, $7, clock_timestamp(), here.system, here.timeline, $8
     FROM original, here
-    RETURNING id, priority, woken_at),
-message AS (
-    SELECT gen_random_uuid() AS message_id, id, priority, woken_at FROM created),
-wake AS (
-    INSERT INTO outbox (message_id, kind, job_id, created_at)
-    SELECT message_id, 'ExportReady', id, clock_timestamp() FROM message),
-ready AS (
-    INSERT INTO outbox_claims (message_id, priority, ready_at)
-    SELECT message_id, priority, woken_at FROM message)
-SELECT id AS "id!" FROM message
+    RETURNING id, priority, woken_at)
+SELECT id AS "id!" FROM created, add_wakeup(id, priority, woken_at)

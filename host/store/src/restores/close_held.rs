@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
-use crate::outcomes::decision::Decision;
+use crate::outcomes::decision::OutcomeDecision;
 
 /// False if the job is not held back, and nothing was written. `attempt` is the one that the event is filed under.
 pub async fn close_held(
@@ -12,7 +12,7 @@ pub async fn close_held(
     tenant: Uuid,
     job: Uuid,
     attempt: Uuid,
-    decision: &Decision,
+    decision: &OutcomeDecision,
 ) -> Result<bool, StoreError> {
     const ACT: &str = "close_held";
     let detail = serde_json::json!({ "outcome": "Completed", "reason": decision.reason(), "evidence_ref": decision.evidence_ref() });

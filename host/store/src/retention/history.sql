@@ -10,6 +10,7 @@ WITH settled AS (
       -- A purged delivery can no longer be explained or replaced.
       AND NOT EXISTS (SELECT FROM open_problems
                       WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key AND needs_person)
+      AND (delivery_state(original.tenant_id, original.delivery_key)).state <> 'rows_to_follow'
       -- The next delivery under a reused name asks what became of the last one.
       AND NOT EXISTS (SELECT FROM final_names AS held
                       WHERE held.tenant_id = original.tenant_id AND held.delivery_key = original.delivery_key AND held.reused)

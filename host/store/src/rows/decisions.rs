@@ -1,7 +1,11 @@
 //! What a person decides about a record of rows, and what a dry run reads in advance.
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
 use time::OffsetDateTime;
 use uuid::Uuid;
+use waybill_rules::rows::RowsWait;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -41,7 +45,7 @@ pub async fn standing(pool: &Pool, record: i32, keys: &[Uuid], digests: &[i64]) 
     let query = sqlx::query_as!(
         Standing,
         r#"-- store::standing_of_rows
-           SELECT count(*) FILTER (WHERE one = 'new') AS "new!", count(*) FILTER (WHERE one = 'changed') AS "changed!",
+           SELECT count(*) FILTER (WHERE one IN ('new', 'held')) AS "new!", count(*) FILTER (WHERE one = 'changed') AS "changed!",
                   count(*) FILTER (WHERE one = 'open') AS "open!"
            FROM unnest(judge_rows($1, $2, $3)) AS one"#,
         record,
@@ -58,7 +62,9 @@ pub async fn keys_in_file(pool: &Pool, record: i32, job: Uuid) -> Result<Vec<Uui
            SELECT entry.key AS "key!"
            FROM export_jobs AS job, rows_carried_by(job) AS carried, row_batches AS batch, row_entries AS entry
            WHERE job.id = $2 AND batch.id = carried.batch_id AND batch.record_id = $1 AND entry.batch_id = batch.id
-             AND entry.position <@ carried.positions AND entry.position <@ batch.held AND entry.released_by IS NULL"#,
+             AND entry.position <@ carried.positions AND entry.position <@ batch.held AND entry.released_by IS NULL
+             -- A newer version makes up for a refused one.
+             AND (entry.is_current OR (SELECT latest_contradiction($2)) IS NULL)"#,
         record,
         job
     );
@@ -86,4 +92,119 @@ pub async fn confirm(pool: &Pool, destination: Uuid) -> Result<bool, StoreError>
         destination
     );
     run!(pool, "confirm_rows", query.fetch_one)
+}
+
+/// False if that question is not the open one.
+pub async fn answer(
+    pool: &Pool,
+    destination: Uuid,
+    question: RowsWait,
+    is_yes: bool,
+    by: &str,
+    reason: &str,
+) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::answer_question
+           SELECT answer_question($1, $2::jsonb #>> '{}', $3, $4, $5) AS "answer!""#,
+        destination,
+        Json(question) as _,
+        is_yes,
+        by,
+        reason
+    );
+    run!(pool, "answer_question", query.fetch_one)
+}
+
+/// Some deliveries that arrived in the time that a restore has lost, and whose rows nobody has skipped.
+pub async fn unrecorded_deliveries(pool: &Pool, destination: Uuid) -> Result<Vec<String>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::unrecorded_deliveries
+           SELECT unrecorded_deliveries($1) AS "answer!""#,
+        destination
+    );
+    run!(pool, "unrecorded_deliveries", query.fetch_one)
+}
+
+/// What becomes of the rows of a delivery that is given up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema, sqlx::Type)]
+#[serde(rename_all = "snake_case")]
+#[sqlx(type_name = "text", rename_all = "snake_case")]
+pub enum RowsDecision {
+    /// They go into the next file.
+    Owed,
+    /// They go into no file, because the partner has them in another way or does not need them.
+    WrittenOff,
+    /// They stay owed, and each goes into a file only once its values have changed or a person releases it.
+    Held,
+}
+
+/// Says whether the rows of this job's delivery are held when they return.
+pub async fn hold_rows_of(pool: &Pool, job: Uuid, holds: bool) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::hold_rows_of
+         SELECT FROM hold_rows_of($1, $2)",
+        job,
+        holds
+    );
+    run!(pool, "hold_rows_of", query.execute).map(drop)
+}
+
+/// Applies a decision to some of the rows that a delivery owes. True if the call must be repeated.
+pub async fn decide_rows_of(
+    pool: &Pool,
+    job: Uuid,
+    decision: RowsDecision,
+    only_stuck: bool,
+    by: &str,
+    reason: &str,
+) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::decide_rows_of
+           SELECT decide_rows_of($1, $2, $3, $4, $5) > 0 AS "answer!""#,
+        job,
+        decision as _,
+        only_stuck,
+        by,
+        reason
+    );
+    run!(pool, "decide_rows_of", query.fetch_one)
+}
+
+/// Sends or writes off some of the rows that only a balance has found, and returns how many.
+pub async fn decide_balanced_rows(
+    pool: &Pool,
+    record: i32,
+    sends: bool,
+    by: &str,
+    reason: &str,
+) -> Result<i32, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::decide_balanced_rows
+           SELECT decide_balanced_rows($1, $2, $3, $4) AS "answer!""#,
+        record,
+        sends,
+        by,
+        reason
+    );
+    run!(pool, "decide_balanced_rows", query.fetch_one)
+}
+
+/// Those of these rows that are owed, and that a release would let into the next file.
+pub async fn withheld_debts(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::withheld_debts
+           SELECT withheld_debts($1) AS "answer!""#,
+        keys
+    );
+    run!(pool, "withheld_debts", query.fetch_one)
+}
+
+/// True if one of these rows is on record or owed.
+pub async fn knows_any(pool: &Pool, keys: &[Uuid]) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::knows_any_row
+           SELECT knows_any_row($1) AS "answer!""#,
+        keys
+    );
+    run!(pool, "knows_any_row", query.fetch_one)
 }

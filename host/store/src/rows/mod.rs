@@ -1,9 +1,14 @@
 //! The record of which rows have left. Its rules are functions of the schema, because builds on all hosts share it.
 
+pub mod balance;
 pub mod decisions;
 pub mod of_job;
+pub mod owed;
 pub mod preview;
 pub mod records;
 mod take;
 
-pub use take::{AskedQuery, Beginning, BegunQuery, NewBatches, Taker, abandon_skip, begin, finish, note_file, take};
+pub use take::{
+    AskedQuery, Beginning, BegunQuery, NewBatches, Opening, Taker, abandon_skip, begin, finish, note_amounts,
+    note_bad_rows, note_dropped_rows, note_file, note_sources, open, take,
+};

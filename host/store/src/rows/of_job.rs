@@ -1,14 +1,19 @@
 //! What the record says about the rows of one job.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use uuid::Uuid;
 use waybill_rules::rows::SendRule;
 
+use super::owed::WhyOwed;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
+use crate::database::timestamp::Timestamp;
+use crate::owed::problems::FileState;
 
 /// The rows of a job whose destination has a `row_key`.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -22,6 +27,47 @@ pub struct RowsOfJob {
     pub arrived_twice: u64,
     /// The first 20 files that have such rows.
     pub also_in: Vec<SharedRows>,
+    #[serde(default)]
+    pub owed: OwedByDelivery,
+    /// A restore may have forgotten what has become of its rows since.
+    #[serde(default)]
+    pub is_before_loss: bool,
+    /// A purge has made the destination's record forget old rows.
+    #[serde(default)]
+    pub has_purged_rows: bool,
+    /// One for each query that names an amount, and each currency.
+    #[serde(default)]
+    pub sums: Vec<AmountSum>,
+}
+
+/// The rows that a delivery has found, and that are neither delivered nor in its own waiting file.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct OwedByDelivery {
+    /// How the delivery stands with them.
+    pub state: Option<FileState>,
+    pub counts: BTreeMap<WhyOwed, u64>,
+    /// How many of those were never in its file, because they lay past `max_rows` or were deferred.
+    pub surplus: u64,
+    /// How many fewer rows its builder reported than it got.
+    pub dropped: u64,
+    /// False until one of its builds has read all its rows.
+    pub is_known: bool,
+    /// It has taken rows, and the record in use knows which of them are owed.
+    pub has_counted: bool,
+}
+
+/// Exact decimal sums of the rows in a file.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct AmountSum {
+    pub query: String,
+    /// It is empty if the query names none.
+    pub currency: String,
+    /// How many rows have an amount in this currency.
+    pub rows: u64,
+    /// The sum of all of them. It is what will be sent, if the file has not left.
+    pub sent: String,
+    pub accepted: Option<String>,
+    pub refused: Option<String>,
 }
 
 /// What the state of a job means for the rows in its file.
@@ -48,6 +94,17 @@ pub struct RowsOfQuery {
     pub withheld: u64,
     /// The changed rows that had to wait until the file with their older version is settled.
     pub deferred: u64,
+    /// The due rows that stayed owed: those past `max_rows`, and bad or held ones.
+    #[serde(default)]
+    pub left_owed: u64,
+    /// False once all rows that it took were released, purged or followed by newer versions, or their record is no longer in use.
+    #[serde(default)]
+    pub withholds_taken: bool,
+    /// While the file waits: how many of its rows a later build no longer found at the source.
+    #[serde(default)]
+    pub gone: u64,
+    /// The value that `:delivered_until` had.
+    pub delivered_until: Option<Timestamp>,
     /// False if the build is under way, or has ended before the last row.
     pub is_complete: bool,
     /// If the rows were returned: a later delivery that had every row which was due then.
@@ -88,4 +145,13 @@ pub async fn read(pool: &Pool, job: Uuid) -> Result<RowsOfJob, StoreError> {
         job
     );
     Ok(run!(pool, "describe_rows_of", query.fetch_one)?.0)
+}
+
+pub async fn has_debts(pool: &Pool, job: Uuid) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::job_has_debts
+           SELECT EXISTS (SELECT FROM row_batches WHERE job_id = $1 AND has_debts) AS "has!""#,
+        job
+    );
+    run!(pool, "job_has_debts", query.fetch_one)
 }

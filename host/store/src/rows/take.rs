@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
 use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::job::facts::Sha256;
@@ -38,6 +39,9 @@ pub struct AskedQuery {
     pub covers: bool,
     #[serde(with = "time::serde::rfc3339::option")]
     pub period_end: Option<OffsetDateTime>,
+    /// The value that the job itself gives to `:delivered_until`.
+    #[serde(with = "time::serde::rfc3339::option")]
+    pub since: Option<OffsetDateTime>,
 }
 
 #[derive(Debug)]
@@ -73,6 +77,8 @@ pub struct BegunQuery {
     pub delivered_until: OffsetDateTime,
     /// For the replacement of a file that may have arrived: how many rows that file has.
     pub must_repeat: Option<u32>,
+    /// How many owed rows an earlier build has failed on.
+    pub bad_rows: u64,
 }
 
 pub async fn begin(pool: &Pool, new: &NewBatches<'_>) -> Result<Beginning, StoreError> {
@@ -150,4 +156,92 @@ pub async fn note_file(pool: &Pool, upload: Uuid, batch: i64, positions: Range<u
         positions.end.cast_signed()
     );
     run!(pool, "note_row_file", query.execute).map(drop)
+}
+
+/// Whether a batch may take rows from its source.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+pub enum Opening {
+    Open,
+    /// The source or the key's type has changed, and a person must say what that means.
+    Waits,
+    /// The source may have older versions of rows than an earlier file.
+    Behind,
+}
+
+/// Tells the record where the rows of a batch come from.
+pub async fn open(
+    pool: &Pool,
+    batch: i64,
+    source: &str,
+    key_type: &str,
+    complete_until: OffsetDateTime,
+    is_behind: bool,
+) -> Result<Opening, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::open_rows
+           SELECT to_jsonb(open_rows($1, $2, $3, $4, $5)) AS "answer!: Json<Opening>""#,
+        batch,
+        source,
+        key_type,
+        complete_until,
+        is_behind
+    );
+    Ok(run!(pool, "open_rows", query.fetch_one)?.0)
+}
+
+/// False if the batch takes no more.
+pub async fn note_bad_rows(
+    pool: &Pool,
+    batch: i64,
+    rows: &[impl Serialize + Sync],
+    are_left_out: bool,
+) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::note_bad_rows
+           SELECT note_bad_rows($1, $2, $3) AS "answer!""#,
+        batch,
+        Json(rows) as _,
+        are_left_out
+    );
+    run!(pool, "note_bad_rows", query.fetch_one)
+}
+
+pub async fn note_dropped_rows(pool: &Pool, batch: i64, dropped: u32) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::note_dropped_rows
+         SELECT FROM note_dropped_rows($1, $2)",
+        batch,
+        dropped.cast_signed()
+    );
+    run!(pool, "note_dropped_rows", query.execute).map(drop)
+}
+
+/// Replaces the notes about a destination's sources. Each is under the name of its check.
+pub async fn note_sources(pool: &Pool, destination: Uuid, notes: &BTreeMap<&str, String>) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::note_sources
+         SELECT FROM note_sources($1, $2)",
+        destination,
+        Json(notes) as _
+    );
+    run!(pool, "note_sources", query.execute).map(drop)
+}
+
+/// Records amounts of the rows from the position `first` on. A row without one is passed over.
+pub async fn note_amounts(
+    pool: &Pool,
+    batch: i64,
+    first: u32,
+    keys: &[Uuid],
+    amounts: &[Option<&str>],
+    currencies: &[&str],
+) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::note_amounts
+         INSERT INTO row_amounts (batch_id, position, key, amount, currency)
+         SELECT $1, $2::integer + place - 1, key, amount::numeric, currency
+         FROM unnest($3::uuid[], $4::text[], $5::text[]) WITH ORDINALITY AS one (key, amount, currency, place) WHERE amount IS NOT NULL",
+        batch, first.cast_signed(), keys, amounts as _, currencies as _
+    );
+    run!(pool, "note_amounts", query.execute).map(drop)
 }

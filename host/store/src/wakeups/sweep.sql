@@ -14,12 +14,6 @@ seen AS (
     FROM due
     WHERE job.id = due.id AND job.id = ANY (ARRAY(SELECT id FROM due))
     RETURNING job.id, job.priority, job.woken_at, job.sweep_count, due.lost),
-message AS (
-    SELECT gen_random_uuid() AS message_id, id, priority, woken_at FROM seen WHERE lost),
-wake AS (
-    INSERT INTO outbox (message_id, kind, job_id, created_at)
-    SELECT message_id, 'ExportReady', id, clock_timestamp() FROM message),
-ready AS (
-    INSERT INTO outbox_claims (message_id, priority, ready_at)
-    SELECT message_id, priority, woken_at FROM message)
-SELECT id AS "job!", sweep_count AS "sweep_count!", lost AS "lost!" FROM seen
+woken AS (
+    SELECT count(*) FROM (SELECT * FROM seen WHERE lost OFFSET 0) AS forgotten, add_wakeup(id, priority, woken_at))
+SELECT id AS "job!", sweep_count AS "sweep_count!", lost AS "lost!" FROM seen, woken

@@ -14,16 +14,11 @@ pub async fn wake_all(pool: &Pool) -> Result<usize, StoreError> {
         let query = sqlx::query!(
             r#"-- store::wake_all
             WITH page AS (
-                SELECT gen_random_uuid() AS message_id, id, priority, woken_at
+                SELECT id, priority, woken_at
                 FROM export_jobs
                 WHERE status = 'Queued' AND (woken_at, id) > ($1, $2) AND coalesce(not_before <= clock_timestamp(), true)
-                ORDER BY woken_at, id LIMIT $3),
-            wake AS (
-                INSERT INTO outbox (message_id, kind, job_id, created_at)
-                SELECT message_id, 'ExportReady', id, clock_timestamp() FROM page),
-            ready AS (
-                INSERT INTO outbox_claims (message_id, priority, ready_at) SELECT message_id, priority, woken_at FROM page)
-            SELECT woken_at AS "woken_at!", id AS "id!" FROM page ORDER BY woken_at, id"#,
+                ORDER BY woken_at, id LIMIT $3)
+            SELECT woken_at AS "woken_at!", id AS "id!" FROM page, add_wakeup(id, priority, woken_at) ORDER BY woken_at, id"#,
             after.0,
             after.1,
             i64::from(PAGE)

@@ -1,5 +1,7 @@
 //! The partner's answers, from its folder to the standing of a job and its rows.
 
+mod acceptance;
+mod backlog;
 mod doubts;
 mod fetching;
 mod judged;
@@ -12,11 +14,11 @@ use waybill_tests::SftpPartner;
 const MANIFEST: &str = "partners/acme/partner.toml";
 
 /// The settings for answers with the header `file,row,result,reason`.
-const BY_FILE: &str =
+pub(super) const BY_FILE: &str =
     "delivery_column = 'file'\nrow_columns = 'row'\nresult_column = 'result'\nreason_columns = 'reason'";
 
 /// Gives acme a reader for the files in its folder `out`. `keys` are those of `[answers]` beside the period.
-fn read_answers(acme: &SftpPartner, keys: &str, options: &str) -> anyhow::Result<()> {
+pub(super) fn read_answers(acme: &SftpPartner, keys: &str, options: &str) -> anyhow::Result<()> {
     acme.server.make_directory("/out")?;
     // Otherwise `status` and `doctor` always report that the tests' database runs without fsync.
     acme.ok("waybill doctor acknowledge database_settings --for 1d --reason tests");
@@ -25,7 +27,7 @@ fn read_answers(acme: &SftpPartner, keys: &str, options: &str) -> anyhow::Result
 }
 
 /// The partner writes an answer, and the host has read it when this returns its id.
-async fn answer(acme: &SftpPartner, name: &str, content: impl Into<Vec<u8>>) -> anyhow::Result<String> {
+pub(super) async fn answer(acme: &SftpPartner, name: &str, content: impl Into<Vec<u8>>) -> anyhow::Result<String> {
     acme.server.put(&format!("/out/{name}"), content)?;
     let read =
         format!("psql $DB -Atc \"SELECT 'read', id FROM answers WHERE name = 'out/{name}' AND read_at IS NOT NULL\"");

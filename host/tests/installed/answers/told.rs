@@ -55,9 +55,10 @@ async fn a_partly_accepted_file_is_never_sent_again_and_its_reasons_are_content(
     let form = format!("known={}&reason=mended", json!({ "destination": "acme", "job": "pay", "refused": true }));
     admin.send("POST", "/actions/row.release", &form, &[&new_key()]).is(200, &["Released 2 rows"]);
     acme.run("waybill row release --job pay --refused --reason twice").says(4, &["released before"]);
-    acme.run("waybill job explain pay").says(0, &["has released 2"]).omits(&["Next:"]);
-    acme.run("waybill status").says(0, &["1 of 3 accepted"]);
-    acme.run("waybill job resend pay --name copy.csv --reason asked").says(0, &["accepted rows twice"]);
+    acme.run("waybill job explain pay").says(0, &["has released 2", "Wait for the next file"]);
+    acme.run("waybill status").says(0, &["Rows to follow"]);
+    acme.run("waybill job resend pay --name copy.csv --reason asked").says(4, &["accepted rows twice"]);
+    acme.ok("waybill job resend pay --name copy.csv --reason asked --anyway");
     Ok(())
 }
 

@@ -75,7 +75,8 @@ async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_an
         "pg_stat_user_indexes, generate_series(1, idx_tup_fetch) \
          WHERE relname = 'export_jobs' AND indexrelname <> 'ix_export_jobs_destination'",
     );
-    println!("{fetched} rows of export_jobs were fetched");
+    let by_index = acme.ok("psql $DB -Atc \"SELECT indexrelname, idx_scan, idx_tup_fetch FROM pg_stat_user_indexes WHERE relname = 'export_jobs'\"").stdout;
+    println!("{by_index}");
     assert!(fetched < 30 * JOBS, "{fetched} rows of export_jobs were fetched");
     Ok(())
 }

@@ -3,6 +3,7 @@
 mod costs;
 mod holds;
 mod released;
+mod released_host;
 mod restores;
 mod retention;
 mod setups;

@@ -67,6 +67,16 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
     installation
         .run(&format!("waybill migrate --admin-url 'postgres://boss@localhost:{port}/postgres?password=a+b'"))
         .says(1, &["must own the database"]);
+    // Only a superuser can compare the passwords without a login.
+    installation.ok(&format!("psql -h $PWD/pg -p {port} -U top postgres -c 'CREATE DATABASE staging OWNER boss'"));
+    for url in ["${DB/ours/staging}".to_owned(), format!("\"postgres://top@localhost:{port}/staging?host=$PWD/pg\"")] {
+        installation
+            .run(&format!("waybill migrate --admin-url {url} --passwords second"))
+            .says(1, &["lock out", "ours"]);
+        installation
+            .ok(&format!("[ ! -e second ]; waybill migrate --admin-url {url} --passwords logins"))
+            .omits(&["shares"]);
+    }
     // This password has what a literal must escape.
     let plain = r#"export WAYBILL_PASSWORD_API="o'k\ay"; echo $DB >admin"#;
     installation.ok(&format!(

@@ -12,7 +12,7 @@ use waybill_tests::{ApiHost, Proxy, SftpPartner, repository};
 const NEEDS: [(&str, &str); 9] = [
     (
         "reader",
-        "job.answers answer.list answer.show row.find day.show day.last_days installation.attention installation.concerns job.statistics destination.show destination.show_setup schedule.list destination.serial job.list job.show job.explain job.receipt job.events job.history job.files event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
+        "job.answers answer.list answer.show row.find row.look_up day.show day.last_days installation.attention installation.concerns job.statistics destination.show destination.show_setup schedule.list destination.serial job.list job.show job.explain job.receipt job.events job.history job.files event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
     ),
     (
         "reader*",
@@ -21,7 +21,7 @@ const NEEDS: [(&str, &str); 9] = [
     ("creator", "job.create job.send_file destination.run_now"),
     (
         "operator",
-        "answer.dismiss answer.fetch row.skip row.confirm job.dismiss job.cancel_many job.approve job.remove_file job.release destination.state_serial schedule.resume schedule.send_period schedule.skip_period schedule.approve_query job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.preview destination.search access.audit access.export_audit",
+        "answer.dismiss answer.fetch row.skip row.confirm row.balance row.decide job.give_up job.dismiss job.cancel_many job.approve job.remove_file job.release destination.state_serial schedule.resume schedule.send_period schedule.skip_period schedule.approve_query job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.preview destination.search access.audit access.export_audit",
     ),
     ("operator*", "outbox.replay notify.test installation.acknowledge"),
     (
@@ -29,7 +29,7 @@ const NEEDS: [(&str, &str); 9] = [
         "row.release job.replace job.resend job.adopt destination.replace_unsent destination.give_standing_order",
     ),
     ("reconciler", "job.reconcile job.correct answer.tie"),
-    ("downloader", "job.preview job.download job.refused_rows answer.download"),
+    ("downloader", "job.preview job.download job.refused_rows row.owed answer.download"),
     ("admin*", "token.create token.list token.revoke access.create_link database.restored database.accept"),
 ];
 
@@ -94,7 +94,7 @@ async fn api_02_every_route_against_every_role_and_another_tenant() -> anyhow::R
 pub(super) fn valid_body(operation: &Value, job: &str, destination: &str) -> Value {
     let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
     let last = if operation["operationId"] == "schedule.resume" { json!("2026-01-01T00:00:00Z") } else { json!(1) };
-    let values = json!({ "last": last, "search": "key:none", "job": job, "destination": destination, "reason": "r", "evidence": "e", "outcome": "completed", "to": "completed", "times": 0 });
+    let values = json!({ "last": last, "search": "key:none", "job": job, "destination": destination, "reason": "r", "evidence": "e", "outcome": "completed", "to": "completed", "times": 0, "send": true });
     values
         .as_object()
         .unwrap()

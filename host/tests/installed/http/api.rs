@@ -7,11 +7,18 @@ use waybill_tests::sftp_server::{Action, When};
 use waybill_tests::{ApiHost, Process, SftpPartner, is_current, repository};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn api_01_the_document_is_current_and_a_fuzzer_finds_no_answer_outside_it() -> anyhow::Result<()> {
+async fn api_01_the_document_is_current() -> anyhow::Result<()> {
     let api_host = ApiHost::start().await?;
-    let ApiClient { url, token } = &api_host.admin;
     is_current("docs/openapi.json", &api_host.admin.get("/v1/openapi.json").text);
     api_host.admin.get("/v1/docs").is(200, &["/v1/jobs/{job}/cancellations", "delivery_key", "Signed in as"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "make test-all"]
+async fn api_01_a_fuzzer_finds_no_answer_outside_the_document() -> anyhow::Result<()> {
+    let api_host = ApiHost::start().await?;
+    let ApiClient { url, token } = &api_host.admin;
     // Without real ids and fresh keys it would not get past the first checks.
     let jobs = [api_host.delivered("a").await?, api_host.unsent("b").await?, api_host.admin.queued()].join(",");
     let own = api_host.admin.get("/v1/tokens").at("/0/id");

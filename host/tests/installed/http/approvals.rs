@@ -89,6 +89,7 @@ async fn con_01_a_payment_file_is_approved_by_a_second_person_deleted_and_sent_a
     api_host.create("pay");
     let checksum = waiting(&api_host, "pay").await?;
     browse(&api_host, url, &bob, "approval");
+    api_host.run("waybill job show pay").says(0, &["by bob, with a token from the job's author rosa"]);
     let first = api_host.server.read("/pay.csv").unwrap();
 
     assert!(api_host.server.collect("/pay.csv"));
@@ -128,5 +129,31 @@ async fn a_set_is_seen_approved_downloaded_and_removed_as_a_whole() -> anyhow::R
     api_host.admin.get("/jobs/s").is(200, &["2 of 2 delivered", "Send it again", "Send all again"]);
     api_host.until("waybill job remove-file s --reason done", "Removed:").await?;
     bob.get("/v1/jobs/s/download?file=rows-s.csv").is(409, &["It was removed at"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_need_for_an_independent_approval_follows_a_job_to_another_destination() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.rule("acme", "approval = true\nindependent_approver = true");
+    acme.ok("mkdir elsewhere");
+    acme.add("lax", "--to elsewhere", &[]);
+    let api_host = ApiHost::of(acme, "").await?;
+    api_host.create("pay");
+    waiting(&api_host, "pay").await?;
+    api_host.until("waybill job edit pay --destination lax --as otto && echo moved", "moved\n").await?;
+    let approval = json!({ "reason": "fine", "checksum": waiting(&api_host, "pay").await? });
+
+    // Rosa has created the job. Her token for Carl makes one for Bob.
+    let carl = api_host.client("carl --role admin --all-tenants");
+    let token = carl.post("/v1/tokens", &json!({ "name": "bob", "roles": ["approver"] })).at("/token");
+    for client in [carl.clone(), ApiClient { token, ..carl }] {
+        client.post("/v1/jobs/pay/approvals", &approval).is(403, &["TokenFromAuthor"]);
+    }
+    assert!(!api_host.path("elsewhere/pay.csv").exists());
+    api_host.client("bob --role approver --as eve").post("/v1/jobs/pay/approvals", &approval).is(200, &[]);
+    api_host.becomes("pay", "Completed").await?;
+    api_host.ok("waybill job show pay").omits(&["with a token"]);
+    assert!(api_host.path("elsewhere/pay.csv").exists());
     Ok(())
 }

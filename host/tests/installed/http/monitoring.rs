@@ -74,6 +74,14 @@ async fn ops_03_what_needs_a_person_reaches_webhooks_metrics_and_doctor_beside_a
     {
         assert!(guide.contains(&documented), "{documented} is not in the guide");
     }
+    let alerting = all(r#"check=~?"([^"]+)""#, &alerts).join("|");
+    // The alert WaybillNotDelivered counts the files of these checks by destination.
+    let of_files = ["undelivered", "contradiction", "rows_refused", "rows_owed", "missing_file", "deadline_missed"];
+    let doctor: Value = api_host.admin.get("/v1/doctor").text.parse()?;
+    let checks = doctor["checks"].as_array().unwrap().iter().map(|one| one["check"].as_str().unwrap());
+    let silent: Vec<_> =
+        checks.filter(|check| !alerting.split('|').chain(of_files).any(|named| named == *check)).collect();
+    assert!(silent.is_empty(), "no alert has these checks: {silent:?}");
     // No rule or panel mixes two installations.
     let groupings = all(r"\b(?:max|sum|group|on) ?((?:by )?\([^)]*)", &alerts);
     assert!(groupings.iter().all(|labels| labels.contains("(job, namespace")), "{groupings:?}");

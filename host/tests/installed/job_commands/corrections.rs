@@ -53,7 +53,7 @@ async fn cor_03_a_failed_replacement_is_not_completed_while_another_holds_the_sl
     let original = db.ended(NOT_DELIVERED).await?.job;
     let words = ["--cannot-upload", "its host was scrapped"];
     let first = db.attempt(db.replaced(original, &words)?).await?;
-    let delivery = waybill_store::Delivery {
+    let delivery = waybill_store::FileToAuthorize {
         job: first.job,
         ..SeededDatabase::delivery(waybill_tests::Attempt { job: original, ..first })
     };

@@ -18,4 +18,5 @@ mod partners;
 mod reconciliations;
 mod replacements;
 mod tenants;
+mod waits;
 mod watching;

@@ -8,11 +8,11 @@ const UNTAKEN: &str = "has not taken our previous file \"feed.csv\" yet";
 
 /// Each job has one attempt, and its file holds its parameter `n`.
 async fn constant_name(contract: &[&str]) -> anyhow::Result<SftpPartner> {
-    let acme = SftpPartner::new(&[contract, &[KEEPS, REUSED]].concat()).await?;
+    let acme = SftpPartner::with_clock(&[contract, &[KEEPS, REUSED]].concat()).await?;
     acme.edit("partners/acme/partner.toml", "overwrites_last = 'their mail'", "");
     acme.edit("waybill.toml", "worker = {", "worker = { max_attempts = 1,");
     acme.set_query("SELECT :n::integer AS n");
-    acme.rule("acme", "scope = ['n']\nkeep_files = '1h'");
+    acme.rule("acme", "scope = ['n']\nkeep_files = '1d'");
     Ok(acme)
 }
 
@@ -41,7 +41,7 @@ async fn jobs_wait_for_the_partner_and_leave_oldest_first() -> anyhow::Result<()
     acme.until("psql $DB -Atc \"SELECT 'checked' FROM name_waits WHERE checks > 2\"", "checked").await?;
     assert_eq!(acme.count(&format!("export_attempt_events WHERE kind = 'Claimed' AND job_id = '{second}'")), 1);
     acme.run("waybill doctor").omits(&["PROBLEM name_taken"]);
-    acme.ok("psql $DB -c \"UPDATE name_waits SET since = since - interval '1 hour'\"");
+    acme.database.pass("1 hour").await?;
     acme.run("waybill doctor").says(4, &["PROBLEM name_taken", &second]).omits(&[&third]);
     acme.admin.get("/").is(200, &["Name is taken"]);
 

@@ -11,7 +11,7 @@ use super::daily_at_once;
 use crate::http::console::browse;
 
 /// A partner whose export divides by zero until its table is corrected.
-async fn with_broken_export() -> anyhow::Result<SftpPartner> {
+pub(super) async fn with_broken_export() -> anyhow::Result<SftpPartner> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.frequent_checks();
     acme.ok("psql $DB -c \"CREATE TABLE orders AS SELECT 'Ann Canary' AS name, 0 AS quantity\"");
@@ -22,7 +22,7 @@ async fn with_broken_export() -> anyhow::Result<SftpPartner> {
 }
 
 /// Starts a mail server, and returns it with the channel `ops` that writes to it.
-async fn mail_server(acme: &SftpPartner) -> anyhow::Result<(Process, String)> {
+pub(super) async fn mail_server(acme: &SftpPartner) -> anyhow::Result<(Process, String)> {
     let (root, port, authority) = (repository().display().to_string(), free_port()?, Authority::new("mail")?);
     let identity = authority.signed(&["localhost"])?;
     std::fs::write(acme.path("mail.pem"), identity.key_pem() + &identity.pem())?;
@@ -156,6 +156,7 @@ async fn a_new_channel_hears_of_an_open_incident_and_of_its_end_only_after_its_b
     acme.ok("printf \"[[notify]]\\nname = 'chat'\\nkind = 'slack'\\nsecret_file = 'slack'\\n\" >>waybill.toml");
     let _host = acme.serve(&["acme"]).await?;
     acme.until("waybill outbox list --retrying", "notify:chat").await?;
+    acme.run("waybill notify test").says(4, &["rollup_error"]);
     acme.ok("waybill job dismiss before --reason old");
     announced("incident.closed").await?;
     acme.ok("rm down");

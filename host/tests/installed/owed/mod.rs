@@ -3,6 +3,7 @@
 mod expected;
 mod messages;
 mod problems;
+mod silence;
 
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;

@@ -50,7 +50,7 @@ async fn headers_session_tokens_and_roles_reach_the_store() -> anyhow::Result<()
 }
 
 #[tokio::test]
-#[ignore = "tests/run.sh runs it where micromamba can install the server"]
+#[ignore = "make test-all"]
 async fn seaweedfs_gets_its_file() -> anyhow::Result<()> {
     let mut servers =
         RealServers::start(&[("AWS_ACCESS_KEY_ID", "ours".to_owned()), ("AWS_SECRET_ACCESS_KEY", "secret".to_owned())])

@@ -7,6 +7,7 @@ use waybill_tests::{FtpsServer, MysqlServer, RealServers, SftpPartner, SftpServe
 use super::server_table::{delivered_row, partner_name};
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn ftps_servers_of_four_makers() -> anyhow::Result<()> {
     let servers = RealServers::start(&[]).await?;
     for (title, product, terms) in [

@@ -95,7 +95,10 @@ async fn the_commit_is_sent_once_and_only_agreed_statuses_prove_anything() -> an
         let story = acme.explain(&job).said;
         assert!(!story.contains(SECRET), "{story}");
         match key {
-            "refused" => assert!(story.contains("you sent Bearer (a secret)"), "{story}"),
+            "refused" => drop(
+                acme.run("waybill job explain refused")
+                    .says(0, &["API refused the file with status 422", "you sent Bearer (a secret)"]),
+            ),
             "expired" | "moved" => {
                 acme.run("waybill partner check blind").says(0, &["still needs attention"]);
                 acme.ok("waybill destination resume blind");
@@ -223,5 +226,30 @@ async fn the_example_plugin_creates_uploads_and_commits() -> anyhow::Result<()> 
         writes,
         ["POST /uploads", "PUT /uploads/0", "POST /uploads", "PUT /uploads/1", "POST /uploads/1/commit"]
     );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_server_that_asks_to_wait_costs_no_further_job_and_all_sessions_share_one_token() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[]).await?;
+    let api = HttpsApi::start(&acme).await?;
+    let oauth = format!("--oauth-url {}/token --oauth-client us --oauth-secret-file api.secret", api.url());
+    acme.add("shop", &format!("{} {oauth} {STATUS_ROUTE}", api.address()), &[]);
+    let _host = acme.serve(&["shop"]).await?;
+    let tokens = || api.log().iter().filter(|logged| logged.request.target == "/token").count();
+
+    // The first token is revoked, and then a status request is turned away.
+    api.once(When::Before, ("GET", "/first"), Fault::Status(401));
+    api.once(When::Before, ("GET", "/first"), Fault::RetryAfter(4));
+    acme.becomes(&acme.create_at("shop", "first"), "Completed").await?;
+
+    api.once(When::Before, IMPORT, Fault::RetryAfter(3600));
+    acme.becomes(&acme.create_at("shop", "limited"), "OutcomeUnknown").await?;
+    acme.run("waybill job explain limited").says(0, &["429"]).omits(&["did not reply"]);
+    let requests = api.log().len();
+    acme.tells(&acme.create_at("shop", "next"), "has asked us to wait").await?;
+    // Without that request, the destination would be tried again after a second.
+    tokio::time::sleep(std::time::Duration::from_secs(4)).await;
+    assert_eq!((api.log().len(), tokens()), (requests, 2));
     Ok(())
 }

@@ -8,7 +8,7 @@ use waybill_tests::services::free_port;
 #[tokio::test]
 async fn keys_with_passphrases_certificates_and_host_keys_as_people_have_them() -> anyhow::Result<()> {
     let mut servers = RealServers::start(&[]).await?;
-    servers.ok("PATH=/usr/bin; ssh-keygen -q -t ecdsa -a 1 -N 'open sesame' -f locked; cat locked.pub >>authorized
+    servers.ok("PATH=/usr/bin; ssh-keygen -q -t ed25519 -a 1 -N 'open sesame' -f locked; cat locked.pub >>authorized
             ssh-keygen -q -t rsa -b 2048 -N '' -f rsa; ssh-keygen -q -t dsa -N '' -f dsa; ssh-keygen -q -s key -I us -n $(id -un) rsa.pub
             chmod 600 key.pub");
     let account = servers.sshd("-h $PWD/rsa -oTrustedUserCAKeys=$PWD/key.pub", "").await?;

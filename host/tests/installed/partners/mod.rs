@@ -6,6 +6,7 @@ mod harm;
 mod https;
 mod key_changes;
 mod logins;
+mod old_servers;
 mod outages;
 mod partner_add;
 mod server_table;

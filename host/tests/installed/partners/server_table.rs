@@ -93,6 +93,7 @@ async fn openssh_as_partners_configure_it() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn servers_of_other_makers() -> anyhow::Result<()> {
     let servers = RealServers::start(&[]).await?;
     for (name, product, terms) in [

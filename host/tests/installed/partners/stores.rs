@@ -44,11 +44,17 @@ async fn azurite_gets_its_files_and_a_wrong_credential_is_named() -> anyhow::Res
     let token = with("sas-token", "token");
     row(&servers, &store, "Azurite, with a SAS token, in parts", &format!("{token} --part-mib 5")).await?;
     assert_eq!(store.names()?.len(), 4, "a scratch file is left");
+    servers.add("ending", &format!("{to} {} --no-check", with("sas-token", "expired"))).says(0, &[]);
+    waybill_tests::wait::until("the token's end", async || {
+        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+        Ok(servers.run("waybill doctor").said.contains("the SAS token of ending ended at 2020-01-01").then_some(()))
+    })
+    .await?;
     Ok(())
 }
 
 #[tokio::test]
-#[ignore = "tests/run.sh runs it where micromamba can install the server"]
+#[ignore = "make test-all"]
 async fn minio_gets_its_files() -> anyhow::Result<()> {
     let (servers, store) = (RealServers::start(&[]).await?, RealStore::minio().await?);
     row(&servers, &store, "MinIO", "").await?;
@@ -74,6 +80,7 @@ async fn fen_09_parts_are_joined_once_and_no_doubtful_reply_counts_as_not_delive
 
     for (key, step, faults, states, requests) in [
         ("part-lost", "PART", &[Fault::Answer(503); 3][..], FAILED, [0, 3, 0, 1]),
+        ("stalled", "PART", &[Fault::Stalled], THERE, [0, 3, 1, 0]),
         ("reply-lost", "JOIN", &[Fault::CutAfter], THERE, [0, 2, 1, 0]),
         ("repeated", "JOIN", &[Fault::AnswerAfter(412)], THERE, [0, 2, 1, 1]),
         // The abort is confirmed, and no object is there. The partner may have taken it.

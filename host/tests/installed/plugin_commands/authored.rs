@@ -65,11 +65,37 @@ async fn begin(language: &str, parts: &[&str]) -> anyhow::Result<()> {
     assert_eq!(report.get("passed"), Some(&true.into()));
     let inspected = answer(&bundle.author("inspect", &["--json"])?)?;
     assert_eq!((inspected.get("outcome"), list(&inspected, "warnings")), (Some(&"Sound".into()), &[][..]));
+    reads_columns_by_name(&bundle)?;
+    can_be_handed_over_again(&bundle)?;
     Box::pin(delivers(&bundle)).await?;
     if language == "python" {
         python_library::check(&bundle, &String::from_utf8_lossy(&built.stderr))?;
     }
     if language == "typescript" { check_probe(&bundle) } else { Ok(()) }
+}
+
+fn reads_columns_by_name(bundle: &BundleDirectory) -> anyhow::Result<()> {
+    const ROWS: &str = "tests/rows/contacts.jsonl";
+    let (rows, mut swapped) = (String::from_utf8(bundle.read(ROWS)?)?, String::new());
+    for line in rows.lines() {
+        let mut values: Vec<Value> = serde_json::from_str(line)?;
+        values.swap(1, 2);
+        swapped += &format!("{}\n", Value::from(values));
+    }
+    bundle.write(ROWS, &swapped)?;
+    assert_eq!(wrong(&answer(&bundle.author("test", &["--json", "--fault", "plain"])?)?), [""; 0]);
+    bundle.write(ROWS, &rows)
+}
+
+/// Runs the last commands of the bundle's README four times.
+fn can_be_handed_over_again(bundle: &BundleDirectory) -> anyhow::Result<()> {
+    let (readme, partners) = (String::from_utf8(bundle.read("README.md")?)?, tempfile::tempdir()?);
+    let commands =
+        readme.rsplit("```sh").next().unwrap_or_default().replace("```", "").replace(" destinations.toml", "");
+    let script = commands.replace("PARTNERS", &partners.path().to_string_lossy()).repeat(4);
+    assert!(std::process::Command::new("sh").args(["-ec", &script]).current_dir(bundle.path()).status()?.success());
+    assert!(partners.path().join("acme/partner.toml").is_file());
+    Ok(())
 }
 
 #[tokio::test]
@@ -78,11 +104,13 @@ async fn plg_07_plg_01_a_new_bundle_in_rust_builds_passes_and_delivers() -> anyh
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn plg_07_plg_01_a_new_bundle_in_typescript_builds_with_packages_passes_and_delivers() -> anyhow::Result<()> {
     begin("typescript", &["builder"]).await
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn plg_07_plg_01_a_new_bundle_in_python_builds_passes_and_delivers() -> anyhow::Result<()> {
     begin("python", &["builder"]).await
 }
@@ -143,6 +171,7 @@ fn passes(language: &str, part: &str) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn plg_07_a_new_destination_plugin_passes_with_a_built_in_builder() -> anyhow::Result<()> {
     passes("rust", "destination")
 }
@@ -211,6 +240,7 @@ fn a_part_that_does_not_build_is_shown_and_leaves_the_old_components() -> anyhow
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn of_python_the_reason_is_shown_and_the_rest_on_request() -> anyhow::Result<()> {
     let bundle = BundleDirectory::empty()?;
     bundle.author("new", &["--language", "python", "--part", "builder"])?;

@@ -139,3 +139,20 @@ fn an_endless_loop_is_told_after_the_cases_time_and_only_once() -> anyhow::Resul
     }
     Ok(())
 }
+
+#[test]
+fn a_wrong_count_and_a_write_that_grows_too_large_are_found() -> anyhow::Result<()> {
+    for (manifest, setting, told) in [
+        ("", "bytes = '800'", ""),
+        ("", "bytes = '900'", "with 5000 rows, the plugin exceeded its limit of bytes in one host call"),
+        ("", "miscount = '2'", "got 2 rows and reported 4"),
+        ("", "miscount = '-9999'", "got 2 rows and reported 0"),
+        ("[builder]\nmerges_rows = true\n", "miscount = '-1'", ""),
+    ] {
+        let (_, report, said) =
+            plain(&misbehaving(manifest, "", &format!("behaviour = 'write-once'\n{setting}"))?, &[])?;
+        assert!(said.contains(told) && said.is_empty() == told.is_empty(), "{setting}: {said}");
+        assert!(!report.to_string().contains("warning"), "{report}");
+    }
+    Ok(())
+}

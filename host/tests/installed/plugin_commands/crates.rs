@@ -65,6 +65,7 @@ fn facts(bundle: &BundleDirectory) -> anyhow::Result<(Vec<String>, String)> {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn plg_07_ordinary_crates_work_and_one_that_cannot_is_named() -> anyhow::Result<()> {
     let bundle = BundleDirectory::empty()?;
     bundle.author("new", &["--language", "rust", "--part", "builder"])?;
@@ -76,7 +77,7 @@ fn plg_07_ordinary_crates_work_and_one_that_cannot_is_named() -> anyhow::Result<
             "{}",
             said(&built)
         );
-        eprintln!("wasm32-wasip2 is not installed, so no crate was tried");
+        waybill_tests::leave_out("wasm32-wasip2 is not installed, so no crate was tried");
         return Ok(());
     }
     // Our own lock file pins the crates' versions.

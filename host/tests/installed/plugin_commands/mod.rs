@@ -7,6 +7,7 @@ mod conventions;
 mod crates;
 mod examples;
 mod matrix;
+mod mistakes;
 mod npm_packages;
 mod onboarded;
 mod python_library;

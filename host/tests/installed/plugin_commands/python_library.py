@@ -75,7 +75,8 @@ PROBES = {
     "large": large,
     "many": many,
     "native": lambda: __import__("markupsafe._speedups"),
-    "ssl": lambda: __import__("ssl"),
+    "ssl": lambda: __import__("ssl").create_default_context(),
+    "ctypes": lambda: __import__("ctypes"),
 }
 
 

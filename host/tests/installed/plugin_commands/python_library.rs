@@ -40,7 +40,8 @@ pub fn check(bundle: &BundleDirectory, warned: &str) -> anyhow::Result<()> {
         ("large", 4, "of which 251 MiB for files in /tmp, but memory_mib is 256"),
         ("many", 4, "/tmp is full: it holds 1024 files and directories"),
         ("native", 4, "The package markupsafe needs its native code"),
-        ("ssl", 4, "No module named '_ssl'. This part of the standard library cannot exist in a plugin"),
+        ("ssl", 4, "ssl.create_default_context needs a native library"),
+        ("ctypes", 4, "No module named '_ctypes'. This part of the standard library cannot exist in a plugin"),
     ] {
         bundle.write("tests/contacts.toml", &format!("key = '{key}'\ngolden = 'golden/probe'"))?;
         bundle.write("tests/golden/probe", FOUND)?;

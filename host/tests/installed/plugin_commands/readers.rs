@@ -65,6 +65,9 @@ async fn a_new_reader_builds_and_passes_and_a_careless_one_fails() -> anyhow::Re
             findings.report(Finding::row([&line], &line.slice(0..2)))?;
             return Ok(FileKind::Answer);
         }
+        if answer.name() == "outbox/lax.txt" && answer.size() < 10 {
+            return Ok(FileKind::Answer);
+        }
         while let Some(line)"#;
     let source = String::from_utf8(bundle.read("answers/src/lib.rs")?)?;
     bundle.write("answers/src/lib.rs", &source.replacen("while let Some(line)", careless, 1))?;
@@ -72,12 +75,20 @@ async fn a_new_reader_builds_and_passes_and_a_careless_one_fails() -> anyhow::Re
     let tie = "\"K-1001\" is the key of inbox/contacts-20260302-K-1001.csv in the case contacts";
     says(&bundle.test(&["--fault", "plain"])?, 0, &[tie, "findings, cut off", "passed, 2 cases"]);
     Box::pin(delivers(&bundle)).await?;
-    says(&bundle.author("inspect", &[])?, 0, &["answers answers.wasm", "findings@0.4.0", "fetches outbox/*.txt"]);
+    says(&bundle.author("inspect", &[])?, 0, &["answers answers.wasm", "findings@0.5.0", "fetches outbox/*.txt"]);
 
     bundle.write("tests/answers/crash.txt", "K-9|1|MAYBE|\nEND\n")?;
     bundle.write("tests/answers/guess.txt", "OK-1234567890123\n")?;
     bundle.write("tests/answers/result.txt", "K-9|1|OK|\nEND\n")?;
-    let failures = ["no first line", "which the whole file does not say", "\"K-9\" names no delivery of a case"];
+    bundle.write("tests/answers/lax.txt", "K-9|1|NO|\nEND\n")?;
+    let manifest = String::from_utf8(bundle.read("partner.toml")?)?;
+    bundle.write("partner.toml", &manifest.replace("period_seconds", "unnamed_rows = 'accepted'\nperiod_seconds"))?;
+    let failures = [
+        "no first line",
+        "would count as accepted",
+        "which the whole file does not say",
+        "\"K-9\" names no delivery of a case",
+    ];
     says(&bundle.test(&["--fault", "plain", "--bless"])?, 4, &failures);
     let unknown = String::from_utf8(bundle.read("tests/answers/crash.txt.findings")?)?;
     assert!(unknown.starts_with("unreadable: the result \"MAYBE\" at byte 6 has no known meaning"), "{unknown}");
@@ -104,6 +115,16 @@ fn samples_are_unpacked_and_decoded_within_their_limit() -> anyhow::Result<()> {
     bundle.write("tests/answers/wide.findings", "row \"Ä\" is accepted (OK): €\n")?;
     says(&bundle.test(&[])?, 4, &["answers/bomb.gz: findings", "it has more than 1 MiB", "FAIL 1 checks"]);
     says(&bundle.test(&["--only", "answers/bomb.gz", "--bless"])?, 0, &["was rewritten"]);
+    Ok(())
+}
+
+#[test]
+fn a_sample_whose_key_comes_last_names_the_setting_that_it_needs() -> anyhow::Result<()> {
+    let bundle = with_a_built_in_reader()?;
+    bundle.write("tests/answers/one", "result,why,id\nOK,,12345678901234567890\n")?;
+    says(&bundle.test(&["--bless"])?, 4, &["set ends_with_line_break"]);
+    bundle.write("partner.toml", &format!("{MANIFEST}ends_with_line_break = 'yes'"))?;
+    says(&bundle.test(&[])?, 0, &[]);
     Ok(())
 }
 

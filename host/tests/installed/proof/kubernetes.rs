@@ -28,7 +28,7 @@ const WEBHOOK_SECRET: &str = "whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIz";
 const PATIENCE: Duration = Duration::from_mins(4);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "needs Helm: tests/setup.sh helm"]
+#[ignore = "make test-all"]
 async fn the_charts_host_delivers_each_file_once_through_a_switchover_new_passwords_and_a_reload() -> anyhow::Result<()>
 {
     let (acme, pair) = Box::pin(SftpPartner::with_standby(&[KEEPS])).await?;

@@ -57,7 +57,7 @@ async fn a_file_from_before_the_key_is_not_replaced_with_other_rows() -> anyhow:
 
     acme.ok(&format!("cp keyed {DESTINATIONS}"));
     let _host = acme.host().await?;
-    acme.ok("waybill row skip acme --reason sent-before; waybill row confirm acme --reason skipped");
+    acme.ok("waybill row skip acme --all --reason sent-before; waybill row confirm acme --reason skipped");
     add(&acme, 3);
     let replacement = acme.replace(&unknown, "--cannot-upload surely");
     acme.becomes(&replacement, "Failed/BuildFailed").await?;

@@ -46,7 +46,7 @@ async fn rows_are_found_skipped_and_released_and_a_dry_run_changes_nothing() -> 
 
     // The list is larger than the body of any other request may be.
     let many = (100_000..110_000).map(|id| id.to_string()).collect::<Vec<_>>().join("\n");
-    let body = json!({ "key_file": many, "reason": "r", "dry_run": true });
+    let body = json!({ "key_file": many, "reason": "r", "dry_run": true, "anyway": true });
     acme.admin.post("/v1/destinations/acme/row-skips", &body).is(200, &["would record 10,000 rows"]);
     acme.admin.get("/jobs?q=987654321").is(200, &["was delivered in the file b.csv"]);
     acme.run("waybill destination show acme").says(0, &["Each row leaves once. Its key is id."]);
@@ -75,7 +75,7 @@ async fn a_new_partner_gets_its_row_key_from_an_option() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn after_a_restore_jobs_wait_until_the_rows_of_the_lost_time_are_named() -> anyhow::Result<()> {
-    let acme = payments(&[KEEPS], "changes", "").await?;
+    let acme = payments(&[KEEPS], "once", "").await?;
     let host = acme.host().await?;
     acme.delivered("a").await?;
     let host = dump_while_stopped(&acme, host).await?;
@@ -113,8 +113,8 @@ async fn a_new_row_key_waits_for_a_skip_and_rows_of_a_waiting_file_are_not_relea
     let _host = acme.host().await?;
     let job = acme.create("b");
     acme.tells(&job, "row confirm").await?;
-    acme.run("waybill row skip acme --reason sent-before").says(0, &["Recorded 2 rows"]);
-    acme.run("waybill row find 1").says(0, &["a.csv", "no longer has this row_key"]);
+    acme.run("waybill row skip acme --all --reason sent-before").says(0, &["Recorded 2 rows"]);
+    acme.run("waybill row find 1").says(0, &["a.csv", "no longer in use"]);
     add(&acme, 3);
     acme.ok("waybill row confirm acme --reason skipped");
     acme.tells(&job, "job approve").await?;

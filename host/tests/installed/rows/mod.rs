@@ -1,17 +1,26 @@
 //! Each row once: queries with a `row_key`. The files at the partner are the judge.
 
+mod bad_rows;
 mod crossed;
 mod decisions;
+mod giving_up;
+mod owed;
 mod promise;
+mod questions;
+mod sources;
 mod told;
 
 use waybill_tests::{Process, SftpPartner};
 
+const MANIFEST: &str = "partners/acme/partner.toml";
 const DESTINATIONS: &str = "partners/acme/destinations.toml";
 
 /// A partner whose query returns every row of `source.payments`, which begins with the ids 1 and 2.
 pub(super) async fn payments(contract: &[&str], send: &str, rules: &str) -> anyhow::Result<SftpPartner> {
-    let acme = SftpPartner::new(contract).await?;
+    Ok(with_payments(SftpPartner::new(contract).await?, send, rules))
+}
+
+pub(super) fn with_payments(acme: SftpPartner, send: &str, rules: &str) -> SftpPartner {
     sql(
         &acme,
         "CREATE SCHEMA source; CREATE TABLE source.payments (id integer, amount integer DEFAULT 10, at timestamptz DEFAULT now())",
@@ -20,7 +29,35 @@ pub(super) async fn payments(contract: &[&str], send: &str, rules: &str) -> anyh
     acme.set_query("SELECT id, amount FROM source.payments ORDER BY id");
     acme.edit(DESTINATIONS, "all_rows = true", &format!("all_rows = true\nrow_key = ['id']\nsend = '{send}'"));
     acme.rule("acme", rules);
+    acme
+}
+
+/// Like `payments`, with the guide's query and these further keys of it. The rows 1 and 2 are three days old.
+async fn with_margin(send: &str, keys: &str, rules: &str) -> anyhow::Result<SftpPartner> {
+    let acme = with_payments(SftpPartner::with_clock(&[waybill_tests::sftp_partner::KEEPS]).await?, send, rules);
+    acme.edit(
+        DESTINATIONS,
+        "ORDER BY id",
+        "WHERE at >= :delivered_until::timestamptz - interval '1 day' AND amount > 0 ORDER BY id",
+    );
+    acme.edit(DESTINATIONS, "row_key =", &format!("{keys}\nrow_key ="));
+    sql(&acme, "UPDATE source.payments SET at = now() - interval '3 days'");
     Ok(acme)
+}
+
+/// How the delivery stands with its rows.
+pub(super) fn state(acme: &SftpPartner, key: &str) -> String {
+    acme.ok(&format!("waybill job explain {key} --json")).json()["keyed_rows"]["owed"]["state"]
+        .as_str()
+        .unwrap()
+        .to_owned()
+}
+
+/// Edits the destination, and returns a host that serves the new version.
+async fn edited(acme: &SftpPartner, host: Process, old: &str, new: &str) -> anyhow::Result<Process> {
+    host.stop();
+    acme.edit(DESTINATIONS, old, new);
+    acme.serve(&["acme"]).await
 }
 
 pub(super) fn sql(acme: &SftpPartner, statement: &str) {

@@ -4,9 +4,8 @@ use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED, login};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::{Reach, SftpPartner};
 
-use super::{DESTINATIONS, add, ids, lines, next_file, payments, sql};
+use super::{DESTINATIONS, MANIFEST, add, ids, lines, next_file, payments, sql};
 
-const MANIFEST: &str = "partners/acme/partner.toml";
 const NONE: [u32; 0] = [];
 
 /// Creates a job whose publish is cut off, and never takes effect.
@@ -168,10 +167,10 @@ async fn a_set_that_is_given_up_returns_the_rows_of_the_parts_that_did_not_leave
     acme.delivered("c").await?;
     assert_eq!([ids(&acme, "b-1"), ids(&acme, "c-1")], [vec![0, 3], vec![7]]);
 
-    acme.run("waybill job cancel b");
-    acme.until("waybill job show b", "Rejected").await?;
+    acme.run("waybill job give-up b --rows owed --reason blocked").says(0, &["files that did arrive count as sent"]);
     acme.delivered("d").await?;
     assert_eq!([ids(&acme, "d-1"), ids(&acme, "d-2")], [vec![4, 5], vec![6]]);
+    acme.run("waybill row release --job b --reason discarded").says(0, &["Released 2 rows"]);
     Ok(())
 }
 

@@ -27,7 +27,7 @@ async fn previews_and_explanations_say_which_rows_leave_and_which_arrived_twice(
     sql(&acme, "INSERT INTO source.payments VALUES (0), (4)");
     acme.delivered("c").await?;
     assert_eq!(ids(&acme, "c"), [0, 3, 4, 5]);
-    acme.run("waybill job explain b").says(0, &["gone with the later delivery c", "Next: Dismiss it"]);
+    acme.run("waybill job explain b").says(0, &["None of its rows is owed", "The delivery c"]).omits(&["Next:"]);
 
     acme.run(&format!("waybill job correct b --from failed --to completed {DECIDED}"))
         .says(0, &["2 rows arrived twice", "Rows 1, 2 of b.csv are rows 2, 4 of c.csv, in the delivery c"]);

@@ -185,3 +185,19 @@ async fn a_run_that_failed_is_sent_with_its_own_period_and_the_corrected_query()
     assert_eq!(files(&acme).iter().filter(|file| file.contains(&period)).count(), 1);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_week_of_a_daily_schedule_is_seven_files_without_a_gap() -> anyhow::Result<()> {
+    let acme = SftpPartner::with_clock(&[KEEPS]).await?;
+    acme.set_query(BY_PERIOD);
+    let until_noon = acme.ok("psql $DB -Atc \"SELECT date_trunc('day', now()) + '36 h' - now()\"").stdout;
+    acme.database.pass(&until_noon).await?;
+    acme.rule("acme", "[[destination.schedule]]\nname = 'daily'\ncron = '0 6 * * *'\n");
+    let _host = acme.host().await?;
+    for day in 1..=7 {
+        acme.database.pass("1 day").await?;
+        acme.completes(day).await?;
+    }
+    assert_eq!(files(&acme).len(), 7);
+    assert_one_chain(&acme, &[]).await
+}

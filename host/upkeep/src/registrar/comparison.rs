@@ -154,6 +154,7 @@ pub(super) fn served_version<'a>(
         parameters: &version.parameters,
         required_parameters: version.required_parameters.as_deref(),
         typed_parameters: &version.typed_parameters,
+        receiver: destination.receiver(&bundle.manifest),
         description: &version.description,
         schedules: &destination.rules.schedules,
         expected_files: version.expected_files.as_ref(),

@@ -127,7 +127,7 @@ pub fn registration_problem(manifest: &Manifest, destination: &Destination, join
             "the destination {id} ({name}) belongs to another tenant or partner in the database, and an id cannot be reused; give it a new one in destinations.toml"
         )),
         JoinOutcome::NameTaken { by } => Some(format!(
-            "the tenant {} already has a destination named {name:?}, {by}; choose another name in destinations.toml. If no bundle has that one any more, disable it (`waybill partner disable {by}`): once it has no open jobs, its name is free",
+            "the tenant {} already has a destination named {name:?}, {by}; if this is the same destination, give it that id in destinations.toml, so that it keeps its history and sends no row again. Otherwise choose another name. If no bundle has that one any more, disable it (`waybill partner disable {by}`): once it has no open jobs, its name is free",
             destination.tenant
         )),
         JoinOutcome::Unfit { why } => Some(format!(

@@ -12,13 +12,13 @@ use waybill_store::{ClaimedEntry, Pool, StoreError, events};
 use waybill_telemetry::log::error_chain;
 
 use super::chat;
-use super::mail::Mailer;
+use super::mail::{Mailer, RefusedRecipients};
 use super::message::Message;
 use super::settings::{ChannelKind, Notify};
 use crate::client::http_client;
 use crate::links::ConsoleAddress;
 use crate::settings::{SettingError, protected_url, secret, secret_source};
-use crate::webhooks::post;
+use crate::webhooks::{accepted, post};
 
 /// The events that become messages.
 pub const EVENTS: [&str; 2] = ["incident.opened", "incident.closed"];
@@ -71,21 +71,37 @@ impl Channel {
         faults
     }
 
-    /// Sends a test message at once, without the outbox. The error says why it was not accepted.
+    /// Sends a test message at once, without the outbox. The error says why it was not accepted for everybody.
     pub async fn test(&self) -> Result<(), String> {
-        let message = Message::test(&self.name, &self.console);
-        match tokio::time::timeout(Duration::from_secs(2 * ANSWER_WITHIN_SECONDS), self.send(Uuid::new_v4(), &message))
+        let refused = self.send_directly(&Message::test(&self.name, &self.console)).await?;
+        let refused: Vec<_> = refused.iter().map(|(recipient, reply)| format!("{recipient} ({reply})")).collect();
+        if refused.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("the server refused {}, and accepted the others", refused.join(" and ")))
+        }
+    }
+
+    /// Sends a message without the database. The error says why nobody got it.
+    pub async fn tell(&self, title: &str, paragraphs: &[&str]) -> Result<(), String> {
+        self.send_directly(&Message::plain(title, paragraphs)).await.map(drop)
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    async fn send_directly(&self, message: &Message) -> Result<RefusedRecipients, String> {
+        match tokio::time::timeout(Duration::from_secs(2 * ANSWER_WITHIN_SECONDS), self.send(Uuid::new_v4(), message))
             .await
         {
-            Ok(Emission::Published(_)) => Ok(()),
-            Ok(Emission::Deferred { after, .. }) => Err(format!("its server asks to wait for {} s", after.as_secs())),
-            Ok(Emission::Failed { why, .. }) => Err(why),
+            Ok((emission, refused)) => accepted(emission).map(|()| refused),
             Err(_) => Err("its server did not answer in time".to_owned()),
         }
     }
 
     /// The channel's drain, over the dispatcher's pool.
-    pub fn drain(self, pool: Pool, owner: &str, policy: DrainPolicy, stop: CancellationToken) -> Drain {
+    pub fn drain(self: Arc<Self>, pool: Pool, owner: &str, policy: DrainPolicy, stop: CancellationToken) -> Drain {
         let settings = DispatcherSettings {
             // One at a time keeps messages within the rates that chats allow.
             page: 1,
@@ -104,10 +120,12 @@ impl Channel {
         }
     }
 
-    async fn send(&self, id: Uuid, message: &Message) -> Emission {
+    async fn send(&self, id: Uuid, message: &Message) -> (Emission, RefusedRecipients) {
         match &self.receiver {
             Receiver::Mail(mailer) => mailer.send(id, message).await,
-            Receiver::Chat { client, url, document } => post(client.post(url.clone()).json(&document(message))).await,
+            Receiver::Chat { client, url, document } => {
+                (post(client.post(url.clone()).json(&document(message))).await, RefusedRecipients::new())
+            }
         }
     }
 }
@@ -121,7 +139,7 @@ fn check_chat(settings: &Notify, table: &str) -> Result<(), SettingError> {
 
 struct Sender {
     pool: Pool,
-    channel: Channel,
+    channel: Arc<Channel>,
 }
 
 #[async_trait::async_trait]
@@ -147,6 +165,12 @@ impl Sender {
         }
         let message =
             Message::of(&event, &channel.console).unwrap_or_else(|| Message::test(&channel.name, &channel.console));
-        Ok(channel.send(id, &message).await)
+        let (emission, refused) = channel.send(id, &message).await;
+        if matches!(emission, Emission::Published(_))
+            && let Err(error) = incidents::record_refused_recipients(&self.pool, &channel.name, &refused).await
+        {
+            tracing::warn!(error = error_chain(&error), ?refused, "the refused recipients were not recorded");
+        }
+        Ok(emission)
     }
 }

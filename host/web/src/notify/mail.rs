@@ -1,11 +1,14 @@
 //! Sends a message as plain text by SMTP.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use lettre::message::Mailbox;
-use lettre::message::header::{ContentType, HeaderName, HeaderValue};
+use lettre::address::Envelope;
+use lettre::message::header::{HeaderName, HeaderValue};
+use lettre::message::{Mailbox, SinglePart};
 use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Certificate, Tls, TlsParameters};
+use lettre::transport::smtp::{self, extension::ClientId};
 use lettre::{AsyncSmtpTransport, AsyncTransport as _, Tokio1Executor};
 use percent_encoding::percent_decode_str;
 use url::Url;
@@ -19,10 +22,14 @@ use crate::settings::SettingError;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(15);
 
+/// The recipients for whom the server refused a mail that others got, as the settings write them, each with its reply.
+pub(super) type RefusedRecipients = BTreeMap<String, String>;
+
 pub(super) struct Mailer {
     transport: AsyncSmtpTransport<Tokio1Executor>,
     from: Mailbox,
-    to: Vec<Mailbox>,
+    /// Each recipient, also as the settings write it.
+    to: Vec<(Mailbox, String)>,
 }
 
 impl Mailer {
@@ -46,12 +53,14 @@ impl Mailer {
         let mut transport = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host)
             .port(url.port().unwrap_or(usual_port))
             .tls(tls)
+            // Some relays refuse the default greeting, which is the address of loopback.
+            .hello_name(ClientId::Domain(ascii_domain(&from)))
             .timeout(Some(ANSWER_WITHIN));
         if has_login {
             let user = percent_decode_str(url.username()).decode_utf8_lossy().into_owned();
             transport = transport.credentials(Credentials::new(user, password()?));
         }
-        Ok(Self { transport: transport.build(), from, to })
+        Ok(Self { transport: transport.build(), from, to: to.into_iter().zip(settings.to.clone()).collect() })
     }
 
     /// The faults that `new` finds before it reads the password or `ca_file`.
@@ -64,21 +73,37 @@ impl Mailer {
         server(settings).is_ok_and(|url| !url.username().is_empty())
     }
 
-    pub async fn send(&self, id: Uuid, message: &Message) -> Emission {
-        let mail = match self.mail(id, message) {
-            Ok(mail) => mail,
-            Err(error) => return Emission::Failed { code: "mail_invalid", why: error.to_string() },
+    /// A mail counts as sent once the server has accepted it for one recipient.
+    pub async fn send(&self, id: Uuid, message: &Message) -> (Emission, RefusedRecipients) {
+        let invalid = |error: lettre::error::Error| Emission::Failed { code: "mail_invalid", why: error.to_string() };
+        self.try_send(id, message).await.unwrap_or_else(|error| (invalid(error), BTreeMap::new()))
+    }
+
+    async fn try_send(
+        &self,
+        id: Uuid,
+        message: &Message,
+    ) -> Result<(Emission, RefusedRecipients), lettre::error::Error> {
+        let (mail, mut refused) = (self.mail(id, message)?, BTreeMap::new());
+        let text = mail.formatted();
+        let Err(error) = self.transport.send(mail).await else {
+            return Ok((Emission::Published(Published::Accepted), refused));
         };
-        match self.transport.send(mail).await {
-            Ok(_) => Emission::Published(Published::Accepted),
-            Err(error) => {
-                let why = error.to_string().replace("internal client error: ", "");
-                let code = if error.status().is_some() { "mail_refused" } else { "mail_server_unreachable" };
-                let hint =
-                    if why.contains("STARTTLS") { "; for a server without TLS, set unencrypted = true" } else { "" };
-                Emission::Failed { code, why: why + hint }
+        let mut emission = failed(&error);
+        // The library gives a mail up at the first refused recipient, so each gets an envelope of their own.
+        if self.to.len() > 1 && may_concern_one_recipient(&error) {
+            for (mailbox, written) in &self.to {
+                let envelope = Envelope::new(Some(self.from.email.clone()), vec![mailbox.email.clone()])?;
+                match self.transport.send_raw(&envelope, &text).await {
+                    Ok(_) => emission = Emission::Published(Published::Accepted),
+                    Err(error) if may_concern_one_recipient(&error) => {
+                        refused.insert(written.clone(), waybill_operations::words::bounded(&error.to_string(), 300));
+                    }
+                    Err(error) => return Ok((failed(&error), refused)),
+                }
             }
         }
+        Ok((emission, refused))
     }
 
     fn mail(&self, id: Uuid, message: &Message) -> Result<lettre::Message, lettre::error::Error> {
@@ -88,15 +113,41 @@ impl Mailer {
         });
         // Automatic replies do not answer a mail that has this header.
         let automatic = HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
-        (self.to.iter().cloned().fold(lettre::Message::builder(), lettre::message::MessageBuilder::to))
-            .from(self.from.clone())
-            // A message that is sent again has the same id, by which mail programs drop the copy.
-            .message_id(Some(format!("<{id}@{}>", self.from.email.domain())))
-            .subject(format!("[Waybill] {}", message.title))
-            .raw_header(automatic)
-            .header(ContentType::TEXT_PLAIN)
-            .body(paragraphs.collect::<Vec<_>>().join("\n"))
+        (self
+            .to
+            .iter()
+            .map(|(mailbox, _)| mailbox.clone())
+            .fold(lettre::Message::builder(), lettre::message::MessageBuilder::to))
+        .from(self.from.clone())
+        // A message that is sent again has the same id, by which mail programs drop the copy.
+        .message_id(Some(format!("<{id}@{}>", self.from.email.domain())))
+        .subject(format!("[Waybill] {}", message.title))
+        .raw_header(automatic)
+        .singlepart(SinglePart::plain(paragraphs.collect::<Vec<_>>().join("\n")))
     }
+}
+
+/// False for a failure of the connection or of the login.
+fn may_concern_one_recipient(error: &smtp::Error) -> bool {
+    error.status().is_some_and(|code| !matches!(u16::from(code), 421 | 432 | 530 | 534 | 535 | 538))
+}
+
+fn failed(error: &smtp::Error) -> Emission {
+    let why = error.to_string().replace("internal client error: ", "");
+    let code = if error.status().is_some() { "mail_refused" } else { "mail_server_unreachable" };
+    let hint = if why.contains("STARTTLS") {
+        "; for a server without TLS, set unencrypted = true"
+    } else if why.contains("authentication mechanism") || why.contains("5.7.139") || why.contains("5.7.30") {
+        "; the server takes no password, and Waybill has no OAuth for mail, so use a relay that admits this machine"
+    } else {
+        ""
+    };
+    Emission::Failed { code, why: why + hint }
+}
+
+fn ascii_domain(mailbox: &Mailbox) -> String {
+    let domain = mailbox.email.domain();
+    url::Host::parse(domain).map_or_else(|_| domain.to_owned(), |host| host.to_string())
 }
 
 fn mailbox(text: &str) -> Result<Mailbox, String> {

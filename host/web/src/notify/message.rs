@@ -30,6 +30,10 @@ fn paragraph(text: &str, link: Option<String>) -> Paragraph {
 }
 
 impl Message {
+    pub fn plain(title: &str, paragraphs: &[&str]) -> Self {
+        Self { title: title.to_owned(), paragraphs: paragraphs.iter().map(|text| paragraph(text, None)).collect() }
+    }
+
     pub fn test(channel: &str, console: &ConsoleAddress) -> Self {
         let text =
             format!("The channel {channel} works. Waybill will write here when a file or the service needs a person.");
@@ -77,6 +81,8 @@ fn of_findings(incident: &Incident, check: &str, console: &ConsoleAddress) -> (S
         "answer_needs_person" => "A partner's answer needs a person".to_owned(),
         "answers_not_fetched" => "A partner's answers cannot be fetched".to_owned(),
         "answer_overdue" => "A partner's answer is overdue".to_owned(),
+        "expiry" => "A token, key or certificate ends soon or has ended".to_owned(),
+        "refused_recipients" => "Somebody does not get these mails".to_owned(),
         "restore" => "All jobs are held after a restore of the database".to_owned(),
         other => format!("The check \"{}\" has found something", other.replace('_', " ")),
     };
@@ -84,7 +90,10 @@ fn of_findings(incident: &Incident, check: &str, console: &ConsoleAddress) -> (S
 }
 
 fn of_files(incident: &Incident, event: &Event, console: &ConsoleAddress) -> (String, Vec<Paragraph>) {
-    let partner = |file: &IncidentFile| bounded(&file.destination_name, MOST_OF_A_NAME);
+    let partner = |file: &IncidentFile| {
+        let tenant = file.tenant_name.as_ref().map(|tenant| format!(" of {}", bounded(tenant, MOST_OF_A_NAME)));
+        bounded(&file.destination_name, MOST_OF_A_NAME) + &tenant.unwrap_or_default()
+    };
     let name = |file: &IncidentFile| {
         bounded(
             file.file.as_ref().or(file.delivery_key.as_ref()).map_or("An expected file", String::as_str),
@@ -98,7 +107,8 @@ fn of_files(incident: &Incident, event: &Event, console: &ConsoleAddress) -> (St
     };
     let [one, several] = match incident.state {
         Some(FileState::RowsRefused) if incident.outcomes.is_empty() => ["has refused rows", "have refused rows"],
-        Some(FileState::RowsRefused) => ["no longer needs a person", "no longer need a person"],
+        Some(FileState::RowsOwed) if incident.outcomes.is_empty() => ["owes rows", "owe rows"],
+        Some(FileState::RowsRefused | FileState::RowsOwed) => ["no longer needs a person", "no longer need a person"],
         _ if is_resolved(incident) => ["is delivered", "are delivered"],
         _ if !incident.outcomes.is_empty() => ["no longer needs a person", "no longer need a person"],
         Some(FileState::Missing | FileState::Overdue) => ["is overdue", "are overdue"],
@@ -107,7 +117,7 @@ fn of_files(incident: &Incident, event: &Event, console: &ConsoleAddress) -> (St
         _ => ["was not delivered", "were not delivered"],
     };
     let line = |file: &IncidentFile| {
-        let link = console.about(event.data.tenant, file.destination, file.job);
+        let link = console.about(file.tenant.unwrap_or(event.data.tenant), file.destination, file.job);
         let command = file.job.filter(|_| link.is_none()).map(|job| format!(" (waybill job explain {job})"));
         let outcome = file.outcome.map(|outcome| format!("{}: ", label(outcome))).unwrap_or_default();
         paragraph(&format!("{outcome}{} for {}{}", name(file), partner(file), command.unwrap_or_default()), link)
@@ -123,7 +133,9 @@ fn more(incident: &Incident, listed: usize, link: Option<String>) -> Option<Para
 }
 
 fn is_resolved(incident: &Incident) -> bool {
+    // The rows of such a file may have been written off.
     incident.outcomes.keys().eq(["delivered"])
+        && !matches!(incident.state, Some(FileState::RowsRefused | FileState::RowsOwed))
 }
 
 /// A word for the title, and a sentence that says how the incident ended. Only a delivery counts as resolved.
@@ -132,19 +144,21 @@ fn ending(incident: &Incident) -> (&'static str, String) {
         return if incident.outcomes.contains_key("acknowledged") {
             ("Acknowledged", "A person has acknowledged this. It is reported again when that runs out.".to_owned())
         } else {
-            (
-                "No longer reported",
-                "The check no longer finds this. It was fixed, or what it was about is disabled or gone.".to_owned(),
-            )
+            let unless = match incident.check.as_deref() {
+                Some("answer_overdue" | "unclear_answer") => "after a week, whether or not the partner has decided",
+                _ => "when what it was about is dismissed, disabled, stopped or gone",
+            };
+            ("No longer reported", format!("That need not mean that it was fixed. This finding also ends {unless}."))
         };
     }
     let sentences = incident.outcomes.iter().map(|(outcome, count)| {
         let (files, was) = (counted(*count, "file"), if *count == 1 { "was" } else { "were" });
         match outcome.as_str() {
-            "delivered" if incident.state == Some(FileState::RowsRefused) => {
-                format!("The refused rows of {files} were released, and leave with the next file.")
+            "delivered" if matches!(incident.state, Some(FileState::RowsRefused | FileState::RowsOwed)) => {
+                format!("The owed rows of {files} have arrived in later files, or were written off.")
             }
             "delivered" => format!("{files} {was} delivered in the end."),
+            "rows_settled" => format!("The rows of {files} have arrived in other files, or were written off."),
             "nothing_to_send" => format!("{files} turned out to have nothing to send."),
             other => format!("{files} {was} {other} by a person."),
         }

@@ -5,9 +5,11 @@
 
 mod channel;
 mod chat;
+mod heartbeat;
 mod mail;
 mod message;
 mod settings;
 
 pub use channel::{Channel, EVENTS};
+pub use heartbeat::HeartbeatUrl;
 pub use settings::{ChannelKind, Notify};

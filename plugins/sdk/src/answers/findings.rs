@@ -1,6 +1,6 @@
 //! Makes findings from words, and hands them to the host in batches.
 
-use super::{Escaping, Finding, Meaning, Subject, Verdict, Word};
+use super::{Count, Escaping, Finding, Meaning, Subject, Verdict, Word};
 use crate::Failure;
 
 /// Findings that go to the host in one call.
@@ -10,23 +10,30 @@ pub(super) const MOST_WORD_BYTES: usize = 1024;
 
 /// Takes a batch: the host's `report`, or a test.
 type Sink = Box<dyn Fn(&[Finding]) -> Result<(), Failure>>;
+type CountSink = Box<dyn Fn(Count) -> Result<(), Failure>>;
 
 /// Where a reader reports what it finds.
 pub struct Findings {
     sink: Sink,
+    count_sink: CountSink,
     waiting: Vec<Finding>,
     failed: Option<Failure>,
 }
 
 impl Findings {
-    pub(super) fn new(sink: Sink) -> Self {
-        Self { sink, waiting: Vec::new(), failed: None }
+    pub(super) fn new(sink: Sink, count_sink: CountSink) -> Self {
+        Self { sink, count_sink, waiting: Vec::new(), failed: None }
     }
 
     /// Reports one statement. The host gets them in batches, so a failure may be about an earlier one.
     pub fn report(&mut self, finding: Finding) -> Result<(), Failure> {
         self.waiting.push(finding);
         if self.waiting.len() < BATCH { Ok(()) } else { self.hand_over() }
+    }
+
+    /// Reports one of the partner's own counts, which the host checks against the file that it sent.
+    pub fn count(&mut self, count: Count) -> Result<(), Failure> {
+        (self.count_sink)(count)
     }
 
     /// After a failure every further call is the same failure, so that a lost batch cannot go unnoticed.
@@ -79,6 +86,24 @@ impl Finding {
     #[must_use]
     pub fn escaped(self, escaping: Escaping) -> Self {
         Self { escaping, ..self }
+    }
+}
+
+impl Count {
+    /// The number of rows that the partner found in the file.
+    pub fn total(rows: &Word) -> Self {
+        Self { delivery: None, rows: rows.trim().span(), code: None, escaping: Escaping::Plain }
+    }
+
+    /// A number of rows that have the result `code`.
+    pub fn with_result(rows: &Word, code: &Word) -> Self {
+        Self { code: Some(code.trim().span()), ..Self::total(rows) }
+    }
+
+    /// Adds the word that names the delivery, as [`Finding::of`] does.
+    #[must_use]
+    pub fn of(self, delivery: &Word) -> Self {
+        Self { delivery: Some(delivery.trim().span()), ..self }
     }
 }
 

@@ -38,7 +38,11 @@ impl<R: AnswerReader> bindings::answers::Guest for AnswersExport<R> {
     fn read_answer(name: String, settings: Vec<Setting>) -> Result<FileKind, Failure> {
         report_panics();
         let answer = Answer::new(name, input::size().unwrap_or_default(), Box::new(input::read));
-        run::<R>(answer, &Settings::from(settings), Findings::new(Box::new(findings::report)))
+        run::<R>(
+            answer,
+            &Settings::from(settings),
+            Findings::new(Box::new(findings::report), Box::new(findings::report_count)),
+        )
     }
 }
 

@@ -5,12 +5,15 @@ use std::rc::Rc;
 
 use super::findings::MOST_WORD_BYTES;
 use super::reader::run;
-use super::{Answer, AnswerReader, Escaping, FileKind, Finding, Findings, Meaning, Settings, Span, Subject, Verdict};
+use super::{
+    Answer, AnswerReader, Count, Escaping, FileKind, Finding, Findings, Meaning, Settings, Span, Subject, Verdict,
+};
 use crate::{Failure, Setting};
 
 /// Runs a reader on a file, and returns a line for each finding, or `None` if the file is of another kind.
 ///
 /// A line has the delivery, the subject, the partner's word, its meaning and the reason: `K-1 row 8: NO refused (closed)`.
+/// Counts follow the findings, as `K-1 counts 4` and `K-1 counts 1 NO`.
 /// A word that the reader's own meanings lack is `unknown`. Of XML's escapes, only the five named ones are resolved.
 pub fn read_answer<R: AnswerReader>(
     file: impl AsRef<[u8]>,
@@ -26,11 +29,27 @@ pub fn read_answer<R: AnswerReader>(
         reported.borrow_mut().extend_from_slice(batch);
         Ok(())
     };
+    let counts = Rc::new(RefCell::new(Vec::new()));
+    let counted = Rc::clone(&counts);
+    let count_sink = move |count| {
+        counted.borrow_mut().push(count);
+        Ok(())
+    };
     let answer = Answer::new("answer".into(), size, Box::new(source));
-    if run::<R>(answer, &settings, Findings::new(Box::new(sink)))? == FileKind::Other {
+    if run::<R>(answer, &settings, Findings::new(Box::new(sink), Box::new(count_sink)))? == FileKind::Other {
         return Ok(None);
     }
-    found.take().iter().map(|finding| line(file.as_ref(), finding, &meanings)).collect::<Result<_, _>>().map(Some)
+    let findings = found.take().into_iter().map(|finding| line(file.as_ref(), &finding, &meanings));
+    findings
+        .chain(counts.take().iter().map(|count| line_of_count(file.as_ref(), count)))
+        .collect::<Result<_, _>>()
+        .map(Some)
+}
+
+fn line_of_count(file: &[u8], count: &Count) -> Result<String, Failure> {
+    let word = |span| cut(file, span, count.escaping);
+    let words = [count.delivery.map(word), Some(Ok("counts".to_owned())), Some(word(count.rows)), count.code.map(word)];
+    Ok(words.into_iter().flatten().collect::<Result<Vec<_>, _>>()?.join(" "))
 }
 
 fn line(file: &[u8], finding: &Finding, meanings: &[Meaning]) -> Result<String, Failure> {

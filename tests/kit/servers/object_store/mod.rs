@@ -35,6 +35,8 @@ pub enum Fault {
     CutAfter,
     /// It was read whole, is not done, and the connection ends without an answer.
     CutBefore,
+    /// It is not done, because its content is said to have stopped coming.
+    Stalled,
     /// It is not done; this is the answer.
     Answer(u16),
     /// It is done; this is the answer.

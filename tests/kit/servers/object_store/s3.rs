@@ -133,6 +133,7 @@ fn answered(request: &Request, state: &mut State) -> Option<Answer> {
     let fault = state.fault(request.step(), &name);
     let done = match fault {
         Some(Fault::CutBefore) => None,
+        Some(Fault::Stalled) => Some(Answer::error(400, "RequestTimeout")),
         Some(Fault::Answer(status)) => Some(Answer::error(status, "Faulty")),
         Some(Fault::CutAfter) => {
             done(request, key, state);

@@ -13,7 +13,7 @@ async fn azurite_keeps_every_promise() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-#[ignore = "tests/run.sh runs it where micromamba can install the server"]
+#[ignore = "make test-all"]
 async fn minio_keeps_every_promise() -> anyhow::Result<()> {
     keeps_every_promise(&RealStore::minio().await?).await
 }

@@ -22,6 +22,9 @@ pub struct AnswerTerms {
     pub name: AnswerPattern,
     pub period_seconds: u64,
     pub every_seconds: u64,
+    /// How long a file must stay unchanged before it is fetched. It is in the digest only if it is set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unchanged_seconds: Option<u64>,
     pub keep_seconds: u64,
     pub most_mib: u64,
     pub read_seconds: u64,
@@ -67,6 +70,7 @@ pub(crate) struct WrittenAnswers {
     name: String,
     period_seconds: u64,
     every_seconds: Option<u64>,
+    unchanged_seconds: Option<u64>,
     keep: Option<String>,
     most_mib: Option<u64>,
     read_seconds: Option<u64>,
@@ -125,6 +129,10 @@ impl WrittenAnswers {
             name,
             period_seconds: within("period_seconds", self.period_seconds, 366 * DAY_SECONDS)?,
             every_seconds: within("every_seconds", self.every_seconds.unwrap_or(60), DAY_SECONDS)?,
+            unchanged_seconds: self
+                .unchanged_seconds
+                .map(|seconds| within("unchanged_seconds", seconds, 3600))
+                .transpose()?,
             keep_seconds,
             most_mib: within("most_mib", self.most_mib.unwrap_or(256), 4096)?,
             read_seconds: within("read_seconds", self.read_seconds.unwrap_or(600), 3600)?,

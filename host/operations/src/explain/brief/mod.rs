@@ -68,7 +68,7 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
     {
         notes.push(stopped(&format!("{} dismissed it: {}", bounded(by, NAME), shortened(why, QUOTED_WORDS))));
     }
-    if record.conditions.order.as_ref().is_some_and(|order| order.holds_up) {
+    if record.holds_up() {
         notes.push("Later jobs of its destination wait for it.".to_owned());
     }
     notes.extend(record.purged_at.filter(|_| receipt.is_none()).map(|at| format!("Its history was purged at {at}.")));
@@ -83,10 +83,19 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
     (headline, notes)
 }
 
-/// The command that dismisses the job, if it can be dismissed.
+/// What ends a delivery that is no longer needed. A dismissal does only if nothing of it can leave, blocks or is owed.
+pub(super) fn way_out(record: &Record) -> Option<Action> {
+    let (job, status) = ((&record.job).into(), record.job.status);
+    let awaits_approval = status == Status::Queued && record.conditions.file_to_approve().is_some();
+    let is_offered = awaits_approval || record.problem.as_ref().is_some_and(|problem| problem.can_be_dismissed);
+    let needs_more = !status.is_terminal() || record.holds_up() || record.has_undecided_rows();
+    (is_offered && !record.held).then(|| {
+        if needs_more { Action::GiveUp { job, has_rows: record.withholds_rows() } } else { Action::Dismiss(job) }
+    })
+}
+
 pub(super) fn dismissal(record: &Record) -> Option<String> {
-    let is_offered = record.problem.as_ref().is_some_and(|problem| problem.can_be_dismissed) && !record.held;
-    is_offered.then(|| commands::with_names(record, &Action::Dismiss((&record.job).into()), None))
+    way_out(record).map(|action| commands::with_names(record, &action, None))
 }
 
 /// What a delivery is called at the beginning of a sentence, and within one.

@@ -73,6 +73,14 @@ fn in_own_words(step: &Step) -> Advice {
 
 fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     let (job, deciding) = (&record.job, record.deciding_job());
+    if !record.held && !record.key_in_doubt() {
+        if let Some(step) = rows::owed::step(record) {
+            return Some(in_own_words(&step));
+        }
+        if record.has_settled_rows() {
+            return None;
+        }
+    }
     if record.purged_at.is_some() || kept_file::is_superseded(job, &record.conditions) {
         return None;
     }
@@ -112,11 +120,6 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
             return see_deciding("See the job that delivered it.").filter(|_| is_doubted);
         }
         _ => {}
-    }
-    if rows::later_delivery(record).is_some() {
-        let advice = "Dismiss it: its rows need no other file.";
-        let can_be_dismissed = record.problem.as_ref().is_some_and(|problem| problem.can_be_dismissed);
-        return can_be_dismissed.then(|| (advice.to_owned(), Some(Action::Dismiss(job.into()))));
     }
     match job.status {
         Status::Queued => queued(steps),
@@ -238,6 +241,9 @@ fn unsent(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     let job = &record.job;
     let code = job.rejection.as_ref().and_then(|rejection| rejection.get("code")?.as_str());
     match (code, job.replaces) {
+        (Some("nothing_to_send"), Some(_)) if record.problem.is_some() => Some(steps.create(
+            "The first file had rows, and the query no longer returns them. Make it return them, and create a new job. Then dismiss this one.",
+        )),
         (Some("nothing_to_send"), _) => None,
         (_, Some(_)) => replace(record, steps),
         (None, None) => Some(steps.create("If the file is still needed, create a new job.")),

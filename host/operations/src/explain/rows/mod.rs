@@ -1,14 +1,18 @@
 //! What a `row_key` adds to the explanation of a job: which rows it took, and what has become of them.
 
+pub(super) mod owed;
 mod twice;
 
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::Conditions;
-use waybill_rules::rows::{KeyedQuery, SendRule};
+use waybill_rules::rows::SendRule;
+use waybill_store::owed::problems::FileState;
 use waybill_store::rows::of_job::{self, FateOfRows, LaterDelivery, RowsOfJob, RowsOfQuery};
+use waybill_store::rows::owed::WhyOwed;
 use waybill_store::{Pool, StoreError};
 
+pub use self::owed::owed_by_delivery;
 pub use self::twice::arrived_twice;
 use super::Record;
 use super::delivery::{self, DeliveryState};
@@ -19,9 +23,9 @@ use crate::words::{bounded, counted, grouped};
 /// The most characters of a delivery key.
 const KEY: usize = 200;
 
-/// `None` unless a query of the job's destination has a `row_key`.
+/// `None` unless a query of the job's destination has a `row_key`, or had one under which the job still owes rows.
 pub(crate) async fn read(pool: &Pool, job: &Job, conditions: &Conditions) -> Result<Option<RowsOfJob>, StoreError> {
-    if conditions.keyed.queries.is_empty() {
+    if conditions.keyed.queries.is_empty() && !of_job::has_debts(pool, job.id).await? {
         return Ok(None);
     }
     of_job::read(pool, job.id).await.map(Some)
@@ -49,12 +53,9 @@ pub(super) fn notes(record: &Record) -> Vec<String> {
         notes
             .push("A deferred row has changed, and waits until the file with its older version is settled.".to_owned());
     }
+    notes.extend(owed::notes(rows));
     notes.extend(fate(record, rows));
     notes
-}
-
-fn withholds(record: &Record) -> bool {
-    record.conditions.keyed.queries.values().any(KeyedQuery::withholds)
 }
 
 /// The queries whose rows are in the job's file, and in no other.
@@ -69,17 +70,24 @@ fn is_undelivered(record: &Record) -> bool {
 }
 
 fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
-    if !withholds(record) || record.held {
+    if !record.withholds_rows() || record.held {
         return None;
     }
     if let Some(later) = later_delivery(record) {
         return Some(format!(
-            "Its rows have gone with the later delivery {}, as far as the query still returned them.",
+            "None of its rows is owed any more. The delivery {} has followed it.",
             bounded(&later.delivery_key, KEY)
         ));
     }
+    if record.has_settled_rows() {
+        return Some(
+            "None of its rows is owed any more: each has arrived in another file, or was written off.".to_owned(),
+        );
+    }
     let (has_rows, in_set) = (with_own_rows(rows).next().is_some(), record.conditions.set.as_ref());
     let is_empty = rows.queries.iter().any(|one| one.is_complete) && !has_rows;
+    let is_decided =
+        (rows.owed.is_known || has_rows) && !rows.owed.counts.contains_key(&WhyOwed::Due) && !rows.depends_on_period;
     let sentence = match rows.fate {
         FateOfRows::InDoubt if has_rows => {
             "Its rows are held until its outcome is settled: no other delivery takes them. If the file did not arrive, they are due again."
@@ -92,7 +100,7 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
         {
             "Its file keeps its rows while it waits: no other delivery takes them."
         }
-        FateOfRows::Returned if is_empty || !is_undelivered(record) => return None,
+        FateOfRows::Returned if is_empty || is_decided || !is_undelivered(record) => return None,
         FateOfRows::Returned if rows.depends_on_period => {
             "Its rows are still due. The query uses :period_start, so the file of a later period may not have them."
         }
@@ -106,20 +114,21 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
 }
 
 /// The delivery that has made up for this job. `None` if that is not proven for each of its queries.
-pub(super) fn later_delivery(record: &Record) -> Option<&LaterDelivery> {
+fn later_delivery(record: &Record) -> Option<&LaterDelivery> {
     let rows = record.rows.as_ref().filter(|rows| rows.fate == FateOfRows::Returned && !rows.depends_on_period)?;
-    let is_made_up_for = withholds(record)
+    let is_made_up_for = record.withholds_rows()
+        && rows.owed.state == Some(FileState::RowsSettled)
         && is_undelivered(record)
-        && record.conditions.resends.is_none()
         && with_own_rows(rows).all(|one| one.followed_by.is_some());
     with_own_rows(rows).next()?.followed_by.as_ref().filter(|_| is_made_up_for)
 }
 
 /// A new job cannot repeat the rows of this one, and a replacement may have other rows.
-pub(super) fn adjust_steps(record: &Record, steps: &mut [Step]) {
-    if !withholds(record) || record.conditions.resends.is_some() {
+pub(super) fn adjust_steps(record: &Record, steps: &mut Vec<Step>) {
+    if !record.withholds_rows() {
         return;
     }
+    steps.splice(0..0, owed::release_step(record));
     let have_gone = later_delivery(record).is_some() && record.conditions.set.is_none();
     for step in steps {
         step.instruction =

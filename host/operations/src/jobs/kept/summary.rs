@@ -37,6 +37,8 @@ pub struct KeptFileSummary {
     /// Why it needs an approval, if it is small or has the content of another delivery.
     pub waits_because: Option<String>,
     pub approved_by: Option<String>,
+    /// The author of the job who had issued the approver's token, if one had. That author could have approved alone.
+    pub token_issued_by: Option<String>,
     pub approved_at: Option<Timestamp>,
 }
 
@@ -78,8 +80,15 @@ impl KeptFileSummary {
             awaits_approval: kept.awaits_approval,
             waits_because: kept.waits_because.clone(),
             approved_by: kept.approved_by.clone(),
+            token_issued_by: kept.token_issued_by.clone(),
             approved_at: kept.approved_at.map(Timestamp),
         }
+    }
+
+    /// Who has approved it, and whether an author of the job had issued their token.
+    pub fn approver(&self) -> Option<String> {
+        let mark = self.token_issued_by.as_ref().map(|author| format!(", with a token from the job's author {author}"));
+        Some(self.approved_by.clone()? + &mark.unwrap_or_default())
     }
 
     /// For example `2 rows, 28 bytes, encrypted`.

@@ -5,7 +5,7 @@
 
 mod v0_1;
 mod v0_2;
-mod v0_4;
+mod v0_5;
 
 use std::sync::Arc;
 
@@ -56,7 +56,7 @@ pub(crate) trait DestinationWorld: Configurable {
     async fn deliver(
         &self,
         store: &mut Store<State>,
-        delivery: &Delivery,
+        delivery: &DeliverCall,
         before: &Listing,
         reader: Resource<Reader>,
         writer: Resource<Writer>,
@@ -64,7 +64,7 @@ pub(crate) trait DestinationWorld: Configurable {
     async fn observe(
         &self,
         store: &mut Store<State>,
-        delivery: &Delivery,
+        delivery: &DeliverCall,
         before: Option<&Listing>,
         reader: Resource<Reader>,
     ) -> CallResult<Observation>;
@@ -78,7 +78,7 @@ pub(crate) trait AnswersWorld: Send + Sync {
 }
 
 /// The arguments that `deliver` and `observe` share.
-pub(crate) struct Delivery {
+pub(crate) struct DeliverCall {
     pub job: Job,
     pub expected: FileFacts,
     /// The names of the auxiliary files, with placeholders filled in, in the manifest's order.
@@ -93,7 +93,9 @@ pub(crate) fn builder(
     Ok(match version {
         InterfaceVersion::V0_1_0 => Arc::new(v0_1::BuilderPre::new(linked)?),
         InterfaceVersion::V0_2_0 => Arc::new(v0_2::BuilderPre::new(linked)?),
-        InterfaceVersion::V0_3_0 | InterfaceVersion::V0_4_0 => Arc::new(v0_4::BuilderPre::new(linked)?),
+        InterfaceVersion::V0_3_0 | InterfaceVersion::V0_4_0 | InterfaceVersion::V0_5_0 => {
+            Arc::new(v0_5::BuilderPre::new(linked)?)
+        }
     })
 }
 
@@ -105,11 +107,13 @@ pub(crate) fn destination(
     Ok(match version {
         InterfaceVersion::V0_1_0 => Arc::new(v0_1::DestinationPre::new(linked)?),
         InterfaceVersion::V0_2_0 => Arc::new(v0_2::DestinationPre::new(linked)?),
-        InterfaceVersion::V0_3_0 | InterfaceVersion::V0_4_0 => Arc::new(v0_4::DestinationPre::new(linked)?),
+        InterfaceVersion::V0_3_0 | InterfaceVersion::V0_4_0 | InterfaceVersion::V0_5_0 => {
+            Arc::new(v0_5::DestinationPre::new(linked)?)
+        }
     })
 }
 
-/// Wraps a linked reader. No version before the newest has readers.
+/// Wraps a linked reader. Its exports are the same in all versions that have readers.
 pub(crate) fn answers(linked: InstancePre<State>) -> wasmtime::Result<Arc<dyn AnswersWorld>> {
-    Ok(Arc::new(v0_4::AnswersPre::new(linked)?))
+    Ok(Arc::new(v0_5::AnswersPre::new(linked)?))
 }

@@ -8,7 +8,7 @@ use waybill_remote::{Reader, Writer};
 pub(super) use self::builder::BuilderPre;
 use self::builder::waybill::partner::types as earlier;
 pub(super) use self::destination::DestinationPre;
-use super::{BuilderWorld, CallResult, Delivery, DestinationWorld};
+use super::{BuilderWorld, CallResult, DeliverCall, DestinationWorld};
 use crate::sandbox::bindings::evidence::{Listing, Observation, Receipt};
 use crate::sandbox::bindings::types;
 use crate::sandbox::resources::OutputFile;
@@ -74,7 +74,7 @@ impl DestinationWorld for DestinationPre<State> {
     async fn deliver(
         &self,
         store: &mut Store<State>,
-        delivery: &Delivery,
+        delivery: &DeliverCall,
         before: &Listing,
         reader: Resource<Reader>,
         writer: Resource<Writer>,
@@ -89,7 +89,7 @@ impl DestinationWorld for DestinationPre<State> {
     async fn observe(
         &self,
         store: &mut Store<State>,
-        delivery: &Delivery,
+        delivery: &DeliverCall,
         before: Option<&Listing>,
         reader: Resource<Reader>,
     ) -> CallResult<Observation> {

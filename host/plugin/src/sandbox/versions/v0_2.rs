@@ -7,7 +7,7 @@ use waybill_remote::{Reader, Writer};
 
 pub(super) use self::builder::BuilderPre;
 pub(super) use self::destination::DestinationPre;
-use super::{BuilderWorld, CallResult, Delivery, DestinationWorld};
+use super::{BuilderWorld, CallResult, DeliverCall, DestinationWorld};
 use crate::sandbox::bindings::evidence::{Listing, Observation, Receipt};
 use crate::sandbox::bindings::types::Job;
 use crate::sandbox::resources::OutputFile;
@@ -72,7 +72,7 @@ impl DestinationWorld for DestinationPre<State> {
     async fn deliver(
         &self,
         store: &mut Store<State>,
-        delivery: &Delivery,
+        delivery: &DeliverCall,
         before: &Listing,
         reader: Resource<Reader>,
         writer: Resource<Writer>,
@@ -86,7 +86,7 @@ impl DestinationWorld for DestinationPre<State> {
     async fn observe(
         &self,
         store: &mut Store<State>,
-        delivery: &Delivery,
+        delivery: &DeliverCall,
         before: Option<&Listing>,
         reader: Resource<Reader>,
     ) -> CallResult<Observation> {

@@ -6,7 +6,7 @@ use waybill_spool::SpoolFile;
 use super::State;
 use crate::sandbox::bindings::input::Host;
 use crate::sandbox::bindings::types::Failure;
-use crate::sandbox::call_error::Fault;
+use crate::sandbox::call_error::HostCallFault;
 
 const MOST_BYTES: u32 = 1 << 20;
 
@@ -17,6 +17,10 @@ impl Host for State {
 
     async fn read(&mut self, offset: u64, most: u32) -> wasmtime::Result<Result<Vec<u8>, Failure>> {
         self.usage.host_call("input.read");
+        if self.input.is_some() && most > MOST_BYTES {
+            let what = format!("it asked for more than {MOST_BYTES} bytes of its input at once, and got none");
+            self.note_fault(HostCallFault::Rows { what });
+        }
         let Some(file) = self.input.as_ref().filter(|_| (1..=MOST_BYTES).contains(&most)) else {
             return Ok(Err(Failure::Invalid(format!(
                 "the job must have a file, and a call reads 1 to {MOST_BYTES} bytes"
@@ -28,7 +32,7 @@ impl Host for State {
             reading.remember(bytes);
         }
         Ok(read.map(Vec::from).map_err(|error| {
-            self.note_fault(Fault::Host { what: error.to_string(), remedy: Remedy::AnotherAttempt });
+            self.note_fault(HostCallFault::Host { what: error.to_string(), remedy: Remedy::AnotherAttempt });
             Failure::Other("the host could not read the job's file".to_owned())
         }))
     }

@@ -71,6 +71,7 @@ fn answers(linker: &mut Linker<State>, name: impl Fn(&str) -> String) -> wasmtim
     link_input(linker, &name("input"))?;
     let mut instance = linker.instance(&name("findings"))?;
     function!(instance, "report", findings::Host::report, found: Vec<findings::Finding>);
+    function!(instance, "report-count", findings::Host::report_count, counted: findings::Count);
     Ok(())
 }
 

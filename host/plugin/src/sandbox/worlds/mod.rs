@@ -34,7 +34,7 @@ pub(crate) use self::output::too_large;
 pub use self::redaction::RedactionSet;
 use crate::destination::open_query::OpenQuery;
 use crate::sandbox::bindings;
-use crate::sandbox::call_error::{Fault, HostTrap, LimitKind};
+use crate::sandbox::call_error::{HostCallFault, HostTrap, LimitKind};
 use crate::sandbox::engine::Consumption;
 use crate::sandbox::measure::Usage;
 use crate::sandbox::reported::{bounded, bounded_lines, bounded_name};
@@ -76,7 +76,7 @@ pub(crate) struct State {
     /// Queries that the plugin dropped before their end. They stay open and count towards the limit.
     dropped_early: Vec<crate::sandbox::resources::OpenRows>,
     /// The first failed host call. A fault of the host replaces a fault of the data.
-    fault: Option<Fault>,
+    fault: Option<HostCallFault>,
 }
 
 /// The fields that identify a call in each line that its plugin logs.
@@ -172,13 +172,13 @@ impl State {
         Some(said.split(log::PYTHON_PANIC_START).next().unwrap_or(said).to_owned())
     }
 
-    pub(crate) fn fault(&self) -> Option<&Fault> {
+    pub(crate) fn fault(&self) -> Option<&HostCallFault> {
         self.fault.as_ref()
     }
 
-    fn note_fault(&mut self, fault: Fault) {
+    fn note_fault(&mut self, fault: HostCallFault) {
         match (&self.fault, &fault) {
-            (None, _) | (Some(Fault::Rows { .. }), Fault::Host { .. }) => self.fault = Some(fault),
+            (None, _) | (Some(HostCallFault::Rows { .. }), HostCallFault::Host { .. }) => self.fault = Some(fault),
             (Some(_), _) => {}
         }
     }

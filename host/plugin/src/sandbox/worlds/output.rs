@@ -7,11 +7,9 @@ use waybill_spool::{Draft, SpoolError};
 use super::State;
 use crate::sandbox::bindings::output::{Host, HostFile};
 use crate::sandbox::bindings::types::Failure;
-use crate::sandbox::call_error::{Fault, HostTrap, LimitKind};
+use crate::sandbox::call_error::{HostCallFault, HostTrap, LimitKind};
 use crate::sandbox::resources::OutputFile;
 
-/// The most bytes in one call. The plugin interface documents this limit.
-const MOST_BYTES: usize = 1 << 20;
 const MOST_REFERENCE_BYTES: usize = 200;
 
 /// The file, and whether the plugin tried to make it too large.
@@ -43,12 +41,6 @@ impl HostFile for State {
     async fn write(&mut self, file: Resource<OutputFile>, bytes: Vec<u8>) -> wasmtime::Result<Result<(), Failure>> {
         self.table.get(&file)?;
         self.usage.host_call("output.write");
-        if bytes.len() > MOST_BYTES {
-            return Ok(Err(Failure::Invalid(format!(
-                "{} bytes in one call exceed the limit of {MOST_BYTES}; write in chunks",
-                bytes.len()
-            ))));
-        }
         let Some(output) = &mut self.output else {
             return Err(HostTrap::Host("a call without a file was given one".to_owned()).into());
         };
@@ -63,7 +55,7 @@ impl HostFile for State {
                 Ok(Err(Failure::Forbidden(too_large(limit_bytes))))
             }
             Err(error @ (SpoolError::Full { .. } | SpoolError::Io { .. })) => {
-                self.note_fault(Fault::Host { what: error.to_string(), remedy: Remedy::AnotherAttempt });
+                self.note_fault(HostCallFault::Host { what: error.to_string(), remedy: Remedy::AnotherAttempt });
                 Ok(Err(Failure::Other("the host could not store the file".to_owned())))
             }
         }

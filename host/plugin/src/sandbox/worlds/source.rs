@@ -8,7 +8,7 @@ use waybill_source::{self as source, SourceError};
 use super::{QUERIES, State};
 use crate::sandbox::bindings::source::{Batch, Column, Host, HostRows, Value};
 use crate::sandbox::bindings::types::{Failure, Setting};
-use crate::sandbox::call_error::{Fault, HostTrap, LimitKind};
+use crate::sandbox::call_error::{HostCallFault, HostTrap, LimitKind};
 use crate::sandbox::resources::OpenRows;
 
 /// The most rows in one batch. Larger batches are no faster, and each batch is in memory twice.
@@ -136,7 +136,7 @@ impl State {
         }
         match open.rows.next(1).await {
             Ok(batch) if batch.is_empty() => {}
-            Ok(_) => self.note_fault(Fault::Rows {
+            Ok(_) => self.note_fault(HostCallFault::Rows {
                 what: format!(
                     "not all rows of {} were read; a batch may be shorter than requested, and only an empty one is the end. Keep reading until you get it, or set reads_all = false under [builder] in partner.toml if rows are skipped on purpose",
                     open.query
@@ -151,7 +151,7 @@ impl State {
     fn failure(&mut self, error: &SourceError) -> Failure {
         let text = error.to_string();
         if let Some(remedy) = error.remedy() {
-            self.note_fault(Fault::Host { what: text, remedy });
+            self.note_fault(HostCallFault::Host { what: text, remedy });
             return Failure::Other("the host could not read the data".to_owned());
         }
         match error {
@@ -161,7 +161,7 @@ impl State {
             | SourceError::MissingParameter { .. }
             | SourceError::TenantIsBound { .. } => Failure::Invalid(text),
             SourceError::Refused { .. } | SourceError::UnsupportedType { .. } => {
-                self.note_fault(Fault::Rows { what: text.clone() });
+                self.note_fault(HostCallFault::Rows { what: text.clone() });
                 Failure::Refused(text)
             }
             SourceError::Upload { .. }
@@ -173,7 +173,7 @@ impl State {
             | SourceError::NotDescribed { .. }
             | SourceError::Lost { .. }
             | SourceError::BrokenOff { .. } => {
-                self.note_fault(Fault::Rows { what: text.clone() });
+                self.note_fault(HostCallFault::Rows { what: text.clone() });
                 Failure::Other(text)
             }
         }

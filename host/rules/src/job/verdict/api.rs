@@ -4,7 +4,8 @@
 //! route that does not know a delivery proves nothing after an unanswered commit, which may still arrive.
 
 use super::facts::{Acceptance, Baseline, FinalName, Publish, VerdictFacts};
-use crate::api::{DELIVERY, NO_STATUS_ROUTE};
+use crate::api::DELIVERY;
+use crate::job::evidence_codes::NO_STATUS_ROUTE;
 use crate::job::facts::{Found, Listing};
 
 /// `looks` are the observations of the final name after `baseline`. `is_sole` says that no other attempt of the key has
@@ -18,7 +19,7 @@ pub(super) fn weigh(
     let has_it = |look: &&Listing| matches!(&look.found, Found::Present(entry) if entry.kind == DELIVERY);
     match (baseline.map(|look| &look.found), facts.publish) {
         // Nothing can be observed, so an agreed refusal is itself the partner's word that they have kept nothing.
-        (Some(Found::NotVisible { why }), Publish::Refused(_)) if why == NO_STATUS_ROUTE => {
+        (Some(Found::NotVisible { why }), Publish::Refused(_)) if why == NO_STATUS_ROUTE.text => {
             VerdictFacts { baseline: Baseline::Absent, final_name: FinalName::Absent, ..facts }
         }
         // The status route names the delivery, but neither an attempt nor its content.

@@ -164,11 +164,13 @@ impl Draft {
         entry.extend(self.tenant.name.clone().map(|name| ("tenant_name", name.into())));
         entry.extend(self.schedule.time_zone.as_deref().map(|zone| ("time_zone", zone.into())));
         entry.extend(self.endpoint.clone());
+        let mut withholds = false;
         let query = self.query.as_ref().map(|query| {
             let mut entries = vec![query.database.clone(), ("sql", query.sql.as_str().into())];
             entries.extend((query.dialect != Dialect::default()).then(|| ("dialect", query.dialect.name().into())));
             entries.extend(query.all_rows.then(|| ("all_rows", true.into())));
             if let Some((row_key, send)) = query.keyed.clone() {
+                withholds = send != "all";
                 entries.extend([("row_key", row_key.into()), ("send", send.into())]);
             }
             format!("[destination.queries.rows]\n{}\n\n", lines(entries))
@@ -181,6 +183,11 @@ impl Draft {
         } else {
             "# Only what the query returns is sent. No job can bring a finished file.\nfiles = false\n"
         };
+        let balance = if withholds {
+            "# Each day, a host looks this far back for rows that no run has taken.\nbalance = \"90d\"\n"
+        } else {
+            ""
+        };
         let keeping = self.keeping.rules(!self.file.has_query());
         let schedule = self.schedule.entries().filter(|_| extent == Extent::Whole);
         let schedule = schedule.map(|entries| format!("\n[[destination.schedule]]\n{}\n", lines(entries)));
@@ -188,7 +195,7 @@ impl Draft {
         format!(
             "# Where the files go, and where their rows come from. The ids never change; secrets are only named here.\n\n\
              [[destination]]\n{}\n\n{}\
-             [destination.rules]\n# A job with any other parameter is rejected.\nscope = {}\n{files}{serial}{keeping}{schedule}",
+             [destination.rules]\n# A job with any other parameter is rejected.\nscope = {}\n{files}{balance}{serial}{keeping}{schedule}",
             lines(entry),
             query.unwrap_or_default(),
             Value::from(Vec::from_iter(self.parameters()))

@@ -86,7 +86,7 @@ impl FileOptions {
         prompt.fill(&mut self.format, question, parse)
     }
 
-    /// Asks for the one setting that most partners of this format prescribe.
+    /// Asks for the settings that most partners of this format prescribe.
     pub fn ask_for_main_setting(&mut self, prompt: Prompt) -> anyhow::Result<()> {
         let (name, question) = match self.format() {
             "csv" => ("delimiter", "Which character separates the fields? (such as ; or `tab`) [,]"),
@@ -95,6 +95,11 @@ impl FileOptions {
         };
         if self.option(name).is_none() {
             self.options.extend(prompt.ask(question, any_text)?.map(|value| (name.to_owned(), value)));
+        }
+        let question = "Do people open the file in a spreadsheet? A text such as =1+1 then gets an apostrophe, so that it is not run. [no]";
+        if self.format() == "csv" && self.option("formulas").is_none() && prompt.ask(question, yes_or_no)? == Some(true)
+        {
+            self.options.push(("formulas".to_owned(), "escape".to_owned()));
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ pub(super) struct HttpsOptions {
     /// API: the statuses by which the partner says that they have the file, such as 200,201.
     #[arg(long, value_name = "STATUSES", value_delimiter = ',')]
     delivered: Vec<u16>,
-    /// API: the statuses after which the partner has certainly kept nothing, such as 400,422.
+    /// API: the statuses after which the partner has certainly kept nothing, such as 400,422,429.
     #[arg(long, value_name = "STATUSES", value_delimiter = ',')]
     refused: Vec<u16>,
     /// API: a request that gets 200 for a delivery that the partner has, and otherwise 404, such as `GET /imports/{key}`.
@@ -79,8 +79,7 @@ impl HttpsOptions {
             statuses,
         )?;
         if self.refused.is_empty() {
-            let question =
-                "After which statuses have they certainly kept nothing? (such as 400, 422; Enter if you do not know)";
+            let question = "After which statuses have they certainly kept nothing? (such as 400, 422; add 429 if that holds for their rate limit; Enter if you do not know)";
             self.refused = prompt.ask(question, statuses)?.unwrap_or_default();
         }
         let question = "Which request gets 200 for a delivery that they have, and otherwise 404? (such as GET /imports/{key}; Enter if none)";

@@ -13,7 +13,7 @@ use tokio::process::Command;
 use waybill_bundle::World;
 
 use super::reason::JAVASCRIPT_WHOLE;
-use super::steps::{Fault, Steps, answers, end_of, says};
+use super::steps::{BuildFault, Steps, answers, end_of, says};
 use super::{node, tools};
 use crate::cli::plugin::sources::is_typescript;
 
@@ -23,7 +23,9 @@ const COMPILER: &str = "node_modules/@bytecodealliance/componentize-js";
 const LOCK: &str = include_str!("../../../../../plugins/javascript/package-lock.json");
 
 /// What the directory of a build starts with.
-const FILES: [(&str, &str); 7] = [
+const FILES: [(&str, &str); 9] = [
+    ("async-functions.js", include_str!("javascript/async-functions.js")),
+    ("promises.js", include_str!("javascript/promises.js")),
     ("package.json", include_str!("../../../../../plugins/javascript/package.json")),
     ("package-lock.json", LOCK),
     ("build.js", include_str!("javascript/build.js")),
@@ -38,7 +40,14 @@ pub(super) fn options() -> [&'static str; FILES.len()] {
     FILES.map(|(_, text)| text)
 }
 
-pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, tools: &Path, into: &Path) -> Result<(), Fault> {
+/// Returns the files that the bundler has read.
+pub(super) async fn build(
+    steps: &Steps,
+    bundle: &Path,
+    part: World,
+    tools: &Path,
+    into: &Path,
+) -> Result<Vec<PathBuf>, BuildFault> {
     let Some(version) = says("node", &["--version"]).await else {
         return Err(anyhow::anyhow!("Node.js, which JavaScript plugins need, was not found: {INSTALL}").into());
     };
@@ -66,13 +75,14 @@ pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, tools: &Pat
     let mut script = Command::new("node");
     script.current_dir(work.path()).arg("build.js").arg(request.to_string());
     match steps.run(&format!("building the {} from {language}", part.noun()), &mut script).await? {
-        None => Ok(()),
-        Some(said) => Err(Fault::Sources { what: format!("{}/{entry} does not build", part.name()), said }),
+        None => Ok(serde_json::from_value(json(&work.path().join("inputs.json"))?)
+            .context("the list of the plugin's modules cannot be read")?),
+        Some(said) => Err(BuildFault::Sources { what: format!("{}/{entry} does not build", part.name()), said }),
     }
 }
 
 /// The directory of the tools that the lock file in `folder` names.
-async fn installed(steps: &Steps, folder: &Path, node: &str, tools: &Path) -> Result<PathBuf, Fault> {
+async fn installed(steps: &Steps, folder: &Path, node: &str, tools: &Path) -> Result<PathBuf, BuildFault> {
     let lock = folder.join("package-lock.json");
     is_usable(node, &lock)?;
     if !answers("npm", &["--version"]).await {
@@ -96,7 +106,7 @@ async fn installed(steps: &Steps, folder: &Path, node: &str, tools: &Path) -> Re
 }
 
 /// Brings `node_modules` up to date, if the plugin has packages and no other package manager looks after them.
-async fn install_packages(steps: &Steps, sources: &Path) -> Result<(), Fault> {
+async fn install_packages(steps: &Steps, sources: &Path) -> Result<(), BuildFault> {
     let manifest = json(&sources.join("package.json"))?;
     let kinds = ["dependencies", "devDependencies", "optionalDependencies"];
     let mut names = kinds.iter().filter_map(|kind| manifest.get(kind)?.as_object()).flat_map(serde_json::Map::keys);
@@ -121,7 +131,7 @@ fn npm(command: &str, directory: &Path) -> Command {
     npm
 }
 
-fn has_another_compiler(sources: &Path) -> Result<bool, Fault> {
+fn has_another_compiler(sources: &Path) -> Result<bool, BuildFault> {
     let lock = sources.join("package-lock.json");
     if !lock.is_file() {
         return Ok(false);
@@ -131,21 +141,23 @@ fn has_another_compiler(sources: &Path) -> Result<bool, Fault> {
     Ok(version(&json(&lock)?).is_some_and(|theirs| Some(theirs) != version(&ours)))
 }
 
-fn json(path: &Path) -> Result<Value, Fault> {
+fn json(path: &Path) -> Result<Value, BuildFault> {
     let text = std::fs::read(path)
         .and_then(waybill_rules::text::from_file)
         .with_context(|| format!("{} cannot be read", path.display()))?;
-    serde_json::from_str(&text)
-        .map_err(|error| Fault::Sources { what: format!("{} is not JSON", path.display()), said: error.to_string() })
+    serde_json::from_str(&text).map_err(|error| BuildFault::Sources {
+        what: format!("{} is not JSON", path.display()),
+        said: error.to_string(),
+    })
 }
 
 /// Refuses a Node.js with which the compiler of the lock file does not run.
-fn is_usable(version: &str, lock: &Path) -> Result<(), Fault> {
+fn is_usable(version: &str, lock: &Path) -> Result<(), BuildFault> {
     let text = std::fs::read_to_string(lock).with_context(|| format!("{} cannot be read", lock.display()))?;
     let version = version.trim_start_matches('v');
     // A version that is not written as Node.js writes its own is left to npm.
     let Ok(parsed) = version.parse::<Version>() else { return Ok(()) };
-    let unmet = node::unmet(&text, &parsed).map_err(|error| Fault::Sources {
+    let unmet = node::unmet(&text, &parsed).map_err(|error| BuildFault::Sources {
         what: format!("{} is not an npm lock file: run `npm install --package-lock-only` there", lock.display()),
         said: error.to_string(),
     })?;

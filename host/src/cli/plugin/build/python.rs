@@ -14,17 +14,18 @@ use semver::Version;
 use tokio::process::Command;
 use waybill_bundle::World;
 
-use self::requirements::{Requirements, native_modules};
-use super::steps::{Fault, Steps, answers, end_of, says};
+use self::requirements::{Requirements, local_paths, native_modules};
+use super::steps::{BuildFault, Steps, answers, end_of, says};
 use super::tools;
 
 /// Starts the compiler without its script. The script's first line holds its installation path, which breaks when a cache is moved.
 const COMPONENTIZE: &str = "import sys; from componentize_py import script; sys.exit(script())";
 /// The compiler's version, and the digests of its files.
 const COMPILER: &str = include_str!("../../../../../plugins/python/requirements.txt");
+const GUARDS: &str = include_str!("python/waybill_guards.py");
 const ENTRY: &str = include_str!("python/entry.py");
 /// What a component depends on, apart from its sources.
-pub(super) const OPTIONS: [&str; 2] = [COMPILER, ENTRY];
+pub(super) const OPTIONS: [&str; 3] = [COMPILER, ENTRY, GUARDS];
 const ENTRY_MODULE: &str = "waybill_entry";
 const PIP_INSTALL: [&str; 5] = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check"];
 
@@ -32,7 +33,14 @@ const PIP_INSTALL: [&str; 5] = ["-m", "pip", "install", "--quiet", "--disable-pi
 const OLDEST: Version = Version::new(3, 10, 0);
 const VERSION: &str = "import sys; print('%d.%d.%d' % sys.version_info[:3])";
 
-pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, tools: &Path, into: &Path) -> Result<(), Fault> {
+/// Returns the local files and folders that the requirements name.
+pub(super) async fn build(
+    steps: &Steps,
+    bundle: &Path,
+    part: World,
+    tools: &Path,
+    into: &Path,
+) -> Result<Vec<PathBuf>, BuildFault> {
     check_python().await?;
     let sources = bundle.join(part.name());
     let file = sources.join("requirements.txt");
@@ -56,7 +64,10 @@ pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, tools: &Pat
         pip.current_dir(&sources).args(PIP_INSTALL).args(["--no-compile", "--prefer-binary", "--target"]);
         pip.arg(&packages).arg("-r").arg(file);
         if let Some(said) = steps.run(&format!("installing the {}'s packages", part.noun()), &mut pip).await? {
-            return Err(Fault::Sources { what: format!("pip cannot install {}/requirements.txt", part.name()), said });
+            return Err(BuildFault::Sources {
+                what: format!("pip cannot install {}/requirements.txt", part.name()),
+                said,
+            });
         }
     }
     let native = native_modules(&packages).context("the installed packages cannot be read")?;
@@ -65,6 +76,7 @@ pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, tools: &Pat
     let start = format!("{ENTRY}\n\nWitWorld = start(\"{}\", {})\n", part.name(), serde_json::json!(native));
     written(&entry, &format!("{ENTRY_MODULE}.py"), &start)?;
 
+    written(&entry, "waybill_guards.py", GUARDS)?;
     let mut componentize = Command::new(python);
     componentize
         .current_dir(&sources)
@@ -80,12 +92,12 @@ pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, tools: &Pat
         componentize.arg("--python-path").arg(directory);
     }
     match steps.run(&format!("building the {} from Python", part.noun()), &mut componentize).await? {
-        None => Ok(()),
-        Some(said) => Err(Fault::Sources { what: format!("{}/{0}.py does not build", part.name()), said }),
+        None => Ok(local_paths(&sources)),
+        Some(said) => Err(BuildFault::Sources { what: format!("{}/{0}.py does not build", part.name()), said }),
     }
 }
 
-async fn check_python() -> Result<(), Fault> {
+async fn check_python() -> Result<(), BuildFault> {
     let Some(version) = says("python3", &["-c", VERSION]).await else {
         return Err(anyhow::anyhow!(
             "Python 3 with venv and pip was not found: install it (on Debian, the packages python3 and python3-venv)"
@@ -108,7 +120,7 @@ async fn check_python() -> Result<(), Fault> {
 }
 
 /// The virtual environment with the compiler. A version that the author has `pinned` replaces ours.
-async fn compiler(steps: &Steps, tools: &Path, work: &Path, pinned: Option<&str>) -> Result<PathBuf, Fault> {
+async fn compiler(steps: &Steps, tools: &Path, work: &Path, pinned: Option<&str>) -> Result<PathBuf, BuildFault> {
     let ours = Requirements::parse(COMPILER).compiler;
     let lock = written(work, "compiler.txt", pinned.filter(|_| pinned != ours.as_deref()).unwrap_or(COMPILER))?;
     let directory = tools::ready(tools, "python", &lock, async |directory| {

@@ -9,9 +9,10 @@ use anyhow::Context as _;
 use waybill_bundle::World;
 
 use self::compiler::{BARE, Compiler, WASI};
-use super::steps::{Fault, Steps};
+use super::steps::{BuildFault, Steps};
 
-pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, into: &Path) -> Result<(), Fault> {
+/// Returns the sources that cargo has compiled, apart from those of published crates.
+pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, into: &Path) -> Result<Vec<PathBuf>, BuildFault> {
     let sources = bundle.join(part.name());
     let Package { library, target } = Package::read(&sources)?;
     let compiler = Compiler::find(steps, &sources, target).await?;
@@ -31,10 +32,10 @@ pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, into: &Path
     if !done.status.success() {
         let said = String::from_utf8_lossy(&done.stderr).into_owned();
         let why = unfit::in_failure(compiler, &sources, &said).await.map(|why| format!(": {why}"));
-        return Err(Fault::Sources { what: failed + &why.unwrap_or_default(), said });
+        return Err(BuildFault::Sources { what: failed + &why.unwrap_or_default(), said });
     }
     let Some(module) = artefact(&done.stdout, &library) else {
-        return Err(Fault::Sources {
+        return Err(BuildFault::Sources {
             what: format!(
                 "{}/Cargo.toml does not build a module: set crate-type = [\"cdylib\"] under [lib]",
                 part.name()
@@ -42,12 +43,19 @@ pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, into: &Path
             said: String::new(),
         });
     };
+    let inputs = listed_sources(&module.with_extension("d"));
     let module = std::fs::read(&module).with_context(|| format!("{} cannot be read", module.display()))?;
     if let Some(why) = unfit::in_module(compiler, &sources, &module).await {
-        return Err(Fault::Sources { what: format!("{failed}: {why}"), said: String::new() });
+        return Err(BuildFault::Sources { what: format!("{failed}: {why}"), said: String::new() });
     }
     std::fs::write(into, module).with_context(|| format!("{} cannot be written", into.display()))?;
-    Ok(())
+    Ok(inputs)
+}
+
+/// Reads the rule for make that cargo writes beside a module. Without it, only a warning is lost: cargo decides what to build.
+fn listed_sources(rule: &Path) -> Vec<PathBuf> {
+    let text = std::fs::read_to_string(rule).unwrap_or_default().replace("\\ ", "\0");
+    text.split_whitespace().skip(1).map(|name| name.replace('\0', " ").into()).collect()
 }
 
 /// What the build needs of a plugin's `Cargo.toml`.
@@ -59,10 +67,11 @@ struct Package {
 }
 
 impl Package {
-    fn read(sources: &Path) -> Result<Self, Fault> {
+    fn read(sources: &Path) -> Result<Self, BuildFault> {
         let path = sources.join("Cargo.toml");
         let text = std::fs::read_to_string(&path).with_context(|| format!("{} cannot be read", path.display()))?;
-        let wrong = |what: &str| Fault::Sources { what: format!("{}: {what}", path.display()), said: String::new() };
+        let wrong =
+            |what: &str| BuildFault::Sources { what: format!("{}: {what}", path.display()), said: String::new() };
         let manifest: toml::Table = text.parse().map_err(|error: toml::de::Error| wrong(error.message()))?;
         let name_in = |table: &str| manifest.get(table)?.get("name")?.as_str();
         let name = name_in("lib").or_else(|| name_in("package")).ok_or_else(|| wrong("it has no package name"))?;

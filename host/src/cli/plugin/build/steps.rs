@@ -15,14 +15,14 @@ const LINES: usize = 60;
 
 /// Why a part was not built.
 #[derive(Debug)]
-pub(super) enum Fault {
+pub(super) enum BuildFault {
     /// The sources are wrong. `what` names the step, and `said` is the tool's output.
     Sources { what: String, said: String },
     /// A tool is missing, or could not be installed or run.
     Tools(anyhow::Error),
 }
 
-impl From<anyhow::Error> for Fault {
+impl From<anyhow::Error> for BuildFault {
     fn from(error: anyhow::Error) -> Self {
         Self::Tools(error)
     }

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use sha2::Digest as _;
 use waybill_rules::job::facts::Sha256;
 
-use super::steps::Fault;
+use super::steps::BuildFault;
 use crate::cli::plugin::cached;
 
 /// Digits of the lock file's digest in the directory's name.
@@ -26,9 +26,9 @@ pub(super) async fn ready<Install>(
     language: &str,
     lock_file: &Path,
     install: impl FnOnce(PathBuf) -> Install,
-) -> Result<PathBuf, Fault>
+) -> Result<PathBuf, BuildFault>
 where
-    Install: Future<Output = Result<(), Fault>>,
+    Install: Future<Output = Result<(), BuildFault>>,
 {
     let lock = std::fs::read(lock_file).with_context(|| format!("{} cannot be read", lock_file.display()))?;
     let digest = Sha256(sha2::Sha256::digest(&lock).into()).to_string();
@@ -70,7 +70,7 @@ mod tests {
             let made = ready(&tools, "javascript", &lock, async |into: PathBuf| {
                 times.fetch_add(1, Ordering::Relaxed);
                 std::fs::write(into.join("half"), "").unwrap();
-                if fails { Err(Fault::Tools(anyhow::anyhow!("interrupted"))) } else { Ok(()) }
+                if fails { Err(BuildFault::Tools(anyhow::anyhow!("interrupted"))) } else { Ok(()) }
             });
             made.await
         };

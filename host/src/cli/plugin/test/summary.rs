@@ -62,12 +62,11 @@ pub(super) fn report(report: &Report, blessed: bool) -> String {
             text += &one_session(session);
         }
         let written = |name: &str| blessed && matches!(name, "golden file" | "file beside" | "findings");
-        for check in case
-            .checks
-            .iter()
-            .filter(|check| check.passed && (written(check.name) || matches!(check.name, "deliveries" | "tie")))
-        {
-            text += &indented(&format!("  {}: {}", case.name, check.says), 4);
+        for check in case.checks.iter().filter(|check| {
+            check.passed && (written(check.name) || matches!(check.name, "deliveries" | "tie" | "warning"))
+        }) {
+            let mark = if check.name == "warning" { "warning: " } else { "" };
+            text += &indented(&format!("  {}: {mark}{}", case.name, check.says), 4);
         }
     }
     text + &groups(report) + &still_unknown(report)
@@ -98,7 +97,13 @@ fn groups(report: &Report) -> String {
             text += &indented(&format!("{mark:4}{count:5}  {name:13}  {says}"), 26);
         }
     };
-    let checks = || report.cases.iter().flat_map(|case| &case.checks).filter(|check| check.name != "deliveries");
+    let checks = || {
+        report
+            .cases
+            .iter()
+            .flat_map(|case| &case.checks)
+            .filter(|check| !matches!(check.name, "deliveries" | "warning"))
+    };
     let mut names: Vec<&str> = Vec::new();
     for check in checks().filter(|check| check.passed) {
         if !names.contains(&check.name) {

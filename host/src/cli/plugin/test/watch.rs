@@ -12,7 +12,7 @@ use tokio::process::Command;
 use waybill_bundle::World;
 
 use crate::cli::output::{Ended, Output};
-use crate::cli::plugin::sources::{files, language_of, modified};
+use crate::cli::plugin::sources::{files, inputs, language_of, modified};
 
 const LOOK_EVERY: Duration = Duration::from_millis(300);
 
@@ -46,5 +46,6 @@ pub(super) async fn run(bundle: &Path, arguments: &[OsString], output: Output) -
 }
 
 fn stamps(bundle: &Path) -> Stamps {
-    files(bundle).into_iter().map(|path| (path.clone(), modified(&path))).collect()
+    let imported = World::ALL.into_iter().filter_map(|part| inputs(bundle, part)).flatten();
+    files(bundle).into_iter().chain(imported).map(|path| (path.clone(), modified(&path))).collect()
 }

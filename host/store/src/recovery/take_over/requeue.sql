@@ -11,13 +11,5 @@ WITH requeued AS (
     RETURNING job.id, job.priority, job.woken_at),
 event AS (
     INSERT INTO export_attempt_events (job_id, attempt_id, kind, observed_by, recorded_at)
-    SELECT id, $2, 'RequeuedByRecovery', $4, clock_timestamp() FROM requeued),
-message AS (
-    SELECT gen_random_uuid() AS message_id, id, priority, woken_at FROM requeued),
-wake AS (
-    INSERT INTO outbox (message_id, kind, job_id, created_at)
-    SELECT message_id, 'ExportReady', id, clock_timestamp() FROM message),
-ready AS (
-    INSERT INTO outbox_claims (message_id, priority, ready_at)
-    SELECT message_id, priority, woken_at FROM message)
-SELECT id AS "id!" FROM message
+    SELECT id, $2, 'RequeuedByRecovery', $4, clock_timestamp() FROM requeued)
+SELECT id AS "id!" FROM requeued, add_wakeup(id, priority, woken_at)

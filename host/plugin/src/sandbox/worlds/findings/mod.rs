@@ -18,7 +18,7 @@ use self::pages::{MOST_SPAN_BYTES, Pages};
 use super::State;
 use crate::sandbox::bindings::findings::{self as reported, Escaping, Host, Span};
 use crate::sandbox::bindings::types::Failure;
-use crate::sandbox::call_error::{Fault, HostTrap};
+use crate::sandbox::call_error::{HostCallFault, HostTrap};
 use crate::sandbox::meanings::Meanings;
 
 /// The plugin interface documents these two limits.
@@ -114,22 +114,65 @@ impl Reading {
         kept
     }
 
-    async fn take(&mut self, found: Vec<reported::Finding>) -> Result<(), Refusal> {
+    /// Checks that the reader may report so many more findings.
+    fn admit(&mut self, findings: usize) -> Result<(), Refusal> {
         if let Some(why) = self.record.invalid() {
             return Err(Refusal::Invalid(why.to_owned()));
         }
-        if found.len() > MOST_IN_A_CALL {
+        if findings > MOST_IN_A_CALL {
             return Err(by_the_reader("more than 4,096 findings in one call"));
         }
-        self.count += found.len() as u64;
+        self.count += findings as u64;
         // A statement takes at least a sign for its result and a separator.
         if self.count > self.pages.file_bytes().div_ceil(2) {
             return Err(by_the_reader("more findings than the file has room for"));
         }
+        Ok(())
+    }
+
+    async fn take_count(&mut self, counted: reported::Count) -> Result<(), Refusal> {
+        self.admit(1)?;
+        let reported::Count { delivery, rows: span, code, escaping } = counted;
+        let rows = self.word(span, escaping, "a count").await?.parse::<u32>().map(u64::from);
+        let rows = rows.map_err(|_| {
+            Refusal::Invalid(format!("the count at byte {} is no number of rows; ask the partner", span.at))
+        })?;
+        let finding = if let Some(code) = code {
+            let found = self
+                .finding(reported::Finding {
+                    delivery,
+                    subject: reported::Subject::File,
+                    code,
+                    reason: Vec::new(),
+                    escaping,
+                })
+                .await?;
+            let result =
+                if found.result == AnswerResult::PartlyAccepted { AnswerResult::Accepted } else { found.result };
+            Finding { subject: Subject::Count(rows), result, ..found }
+        } else {
+            let delivery = self.delivery(delivery, escaping).await?;
+            Finding {
+                delivery,
+                subject: Subject::Total(rows),
+                code: String::new(),
+                result: AnswerResult::Received,
+                reason: None,
+            }
+        };
+        self.pass_on(vec![finding]).await
+    }
+
+    async fn take(&mut self, found: Vec<reported::Finding>) -> Result<(), Refusal> {
+        self.admit(found.len())?;
         let mut chunk = Vec::with_capacity(found.len());
         for one in found {
             chunk.push(self.finding(one).await?);
         }
+        self.pass_on(chunk).await
+    }
+
+    async fn pass_on(&mut self, chunk: Vec<Finding>) -> Result<(), Refusal> {
         if chunk.is_empty() {
             return Ok(());
         }
@@ -141,10 +184,7 @@ impl Reading {
 
     async fn finding(&mut self, found: reported::Finding) -> Result<Finding, Refusal> {
         let reported::Finding { delivery, subject, code: code_span, reason, escaping } = found;
-        let delivery = match delivery {
-            Some(span) => Some(self.word(span, escaping, "the delivery").await?),
-            None => None,
-        };
+        let delivery = self.delivery(delivery, escaping).await?;
         let subject = match subject {
             reported::Subject::File => Subject::File,
             reported::Subject::Group(span) => Subject::Group(self.word(span, escaping, "a group").await?),
@@ -193,6 +233,11 @@ impl Reading {
         Ok(Finding { delivery, subject, code, result, reason })
     }
 
+    async fn delivery(&mut self, span: Option<Span>, escaping: Escaping) -> Result<Option<String>, Refusal> {
+        let Some(span) = span else { return Ok(None) };
+        self.word(span, escaping, "the delivery").await.map(Some)
+    }
+
     async fn word(&mut self, span: Span, escaping: Escaping, what: &str) -> Result<String, Refusal> {
         let word = self.text(span, escaping, what).await?;
         if word.is_empty() {
@@ -234,14 +279,34 @@ fn shortened(reason: String) -> String {
 impl Host for State {
     async fn report(&mut self, found: Vec<reported::Finding>) -> wasmtime::Result<Result<(), Failure>> {
         self.usage.host_call("findings.report");
-        let Some(reading) = &mut self.reading else {
-            return Ok(Err(Failure::Forbidden("findings can be reported only in `read-answer`".to_owned())));
-        };
-        match reading.take(found).await {
+        let Some(reading) = &mut self.reading else { return Ok(Err(outside_of_a_reading())) };
+        let (taken, record) = (reading.take(found).await, Arc::clone(&reading.record));
+        self.reply_to_reader(taken, &record)
+    }
+
+    async fn report_count(&mut self, counted: reported::Count) -> wasmtime::Result<Result<(), Failure>> {
+        self.usage.host_call("findings.report-count");
+        let Some(reading) = &mut self.reading else { return Ok(Err(outside_of_a_reading())) };
+        let (taken, record) = (reading.take_count(counted).await, Arc::clone(&reading.record));
+        self.reply_to_reader(taken, &record)
+    }
+}
+
+fn outside_of_a_reading() -> Failure {
+    Failure::Forbidden("findings can be reported only in `read-answer`".to_owned())
+}
+
+impl State {
+    fn reply_to_reader(
+        &mut self,
+        taken: Result<(), Refusal>,
+        record: &ReadingRecord,
+    ) -> wasmtime::Result<Result<(), Failure>> {
+        match taken {
             Ok(()) => Ok(Ok(())),
-            Err(Refusal::Invalid(why)) => Ok(Err(Failure::Invalid(reading.record.invalid.get_or_init(|| why).clone()))),
+            Err(Refusal::Invalid(why)) => Ok(Err(Failure::Invalid(record.invalid.get_or_init(|| why).clone()))),
             Err(Refusal::Host(what)) => {
-                self.note_fault(Fault::Host { what: what.clone(), remedy: Remedy::AnotherAttempt });
+                self.note_fault(HostCallFault::Host { what: what.clone(), remedy: Remedy::AnotherAttempt });
                 Err(HostTrap::Host(what).into())
             }
         }

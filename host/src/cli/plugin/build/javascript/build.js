@@ -32,7 +32,8 @@ function main(exports) {
   const wrapped = exports.map(
     (name, at) => `const e${at} = exported(plugin[${JSON.stringify(name)}]);\nexport { e${at} as ${name} };\n`,
   );
-  return `import { exported } from './runtime.js';\nimport * as plugin from './plugin.js';\n${wrapped.join('')}`;
+  const imports = "import { checkTopLevel, exported } from './runtime.js';\nimport * as plugin from './plugin.js';";
+  return `${imports}\ncheckTopLevel();\n${wrapped.join('')}`;
 }
 
 /** Returns nothing if the component is written, and otherwise why the compiler failed. */
@@ -60,7 +61,7 @@ function explained(message, places) {
   const stack = [...new Set(frames(said, places).map((frame) => frame.replace(/^.*?@/, '  in ')))];
   const name = stack.map(packageOf).findLast(Boolean);
   const lines = [exception, ...stack, name && `The package ${name} fails when it is loaded.`, advice(exception)];
-  return { reason: lines.filter(Boolean).join('\n'), packageWantsRandomness: name && exception.includes(TOO_EARLY) };
+  return { reason: lines.filter(Boolean).join('\n'), isTooEarly: exception.includes(TOO_EARLY) };
 }
 
 async function bundled(late) {
@@ -79,6 +80,7 @@ if (errors) refuse(errors);
 
 writeFileSync('runtime.js', readFileSync('runtime.js', 'utf8').replace('@VERSION', `@${version}`));
 let failed = await compile(plugin);
-// What the top level computes is the same in every job. So a package that draws random values there is loaded in each call.
-if (failed?.packageWantsRandomness) failed = await compile(await bundled(plugin.exports));
+// What the top level computes is the same in every job. So a plugin that needs the time or randomness there is loaded in each call.
+if (failed?.isTooEarly) failed = await compile(await bundled(plugin.exports));
 if (failed) refuse(failed.reason, failed.whole);
+writeFileSync('inputs.json', JSON.stringify(plugin.inputs));

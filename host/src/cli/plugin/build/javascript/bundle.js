@@ -7,6 +7,7 @@ import { stripVTControlCharacters } from 'node:util';
 import rewritePattern from 'regexpu-core';
 import { rolldown } from 'rolldown';
 import { parseAst } from 'rolldown/parseAst';
+import { withWatchedPromises } from './async-functions.js';
 import { packageOf } from './exceptions.js';
 
 /** The modules of Node.js that only compute, each with the package among the tools that stands in for it. */
@@ -24,13 +25,14 @@ const ABSENT = '\0absent:';
 const LATE = '\0late';
 
 /**
- * Returns the bundled `code`, its `exports` and its `places`, or else the `problems` of the sources.
+ * Returns the bundled `code`, its `exports`, its `places` and its `inputs`, or else the `problems` of the sources.
  *
  * If the names of the plugin's exports are given as `late`, the bundle loads the plugin only when one of them is called.
  */
 export async function bundle({ sources, entry, tools }, late) {
   const problems = new Set();
   const input = join(sources, entry);
+  const inputs = new Set();
   try {
     const build = await rolldown({
       input: late ? LATE : input,
@@ -38,17 +40,23 @@ export async function bundle({ sources, entry, tools }, late) {
       platform: 'browser',
       external: /^(waybill|wasi):/,
       transform: { define: { global: 'globalThis' }, inject: { Buffer: ['node:buffer', 'Buffer'] } },
-      plugins: [late && lateEntry(input, late), resolver({ sources, tools }, problems)],
+      plugins: [recorder(inputs), late && lateEntry(input, late), resolver({ sources, tools }, problems)],
       logLevel: 'silent',
     });
     const [chunk] = (await build.generate({ format: 'esm', codeSplitting: false, sourcemap: 'hidden', dir: sources }))
       .output;
     if (problems.size > 0) return { problems: [...problems] };
-    return { code: withoutPropertyEscapes(chunk.code), exports: chunk.exports, places: placesOf(chunk) };
+    const code = withWatchedPromises(withoutPropertyEscapes(chunk.code));
+    return { code, exports: chunk.exports, places: placesOf(chunk), inputs: [...inputs] };
   } catch (error) {
     if (!error.errors) throw error;
     return { problems: problems.size > 0 ? [...problems] : error.errors.map((one) => described(one, sources)) };
   }
+}
+
+/** A Rolldown plugin that adds to `inputs` each file that is read. */
+function recorder(inputs) {
+  return { name: 'inputs', load: (id) => void (id.startsWith('/') && inputs.add(id)) };
 }
 
 /** A Rolldown plugin with the module that stands for the plugin until it is called. */

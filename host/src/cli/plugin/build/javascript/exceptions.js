@@ -1,7 +1,6 @@
 // Explains exceptions in terms of the author's files. Both the build and the running plugin use it.
 
-export const TOO_EARLY =
-  "A random value is asked for at a module's top level. That code runs once, during the build, so every job would get the same value: move the call into a function.";
+export const TOO_EARLY = "A module's top level asks for the time or for a random value.";
 
 /**
  * The frames of a stack that are in the plugin or its packages, as `function@FILE:LINE`.

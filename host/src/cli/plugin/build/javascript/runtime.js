@@ -4,20 +4,67 @@
 import { write as log } from 'waybill:partner/log@VERSION';
 import { advice, frames, TOO_EARLY } from './exceptions.js';
 import places from './lines.js';
+import { finishPromises, hasUsedPromises } from './promises.js';
 
 /** False while the modules' top level runs, which is during the build. There is no host then. */
 let called = false;
+
+/** The first mistake of the call. It fails the call even if the plugin catches its exception. */
+let mistake;
+let hasReturned = false;
+
+/** The most bytes that every host takes in one write. */
+const CHUNK_BYTES = 1 << 20;
+
+/** Ends the first try of the build, if the top level has caught the exception of a guard. */
+export function checkTopLevel() {
+  if (mistake) throw mistake;
+}
 
 /** Wraps an exported function. */
 export function exported(value) {
   if (typeof value !== 'function') return value;
   return (...values) => {
-    called = true;
+    [called, hasReturned] = [true, false];
+    if (typeof values[1]?.write === 'function') checkWrites(values[1]);
     try {
       const result = value(...values);
-      return result instanceof Promise ? result.catch(logged) : result;
+      if (result instanceof Promise || hasUsedPromises()) return finished(result);
+      if (mistake) throw mistake;
+      return result;
     } catch (thrown) {
       return logged(thrown);
+    }
+  };
+}
+
+async function finished(returned) {
+  try {
+    const result = returned instanceof Promise ? await returned : returned;
+    hasReturned = true;
+    await finishPromises();
+    if (mistake) throw mistake;
+    return result;
+  } catch (thrown) {
+    return logged(thrown);
+  }
+}
+
+function refuse(why) {
+  mistake ??= new Error(why);
+  throw mistake;
+}
+
+/** Makes a builder's file take bytes of any length. Of anything else, the bindings would write nothing. */
+function checkWrites(file) {
+  const write = file.write.bind(file);
+  file.write = (given) => {
+    if (hasReturned) refuse('output.write was called after build had returned: await each async function');
+    const isBytes = given instanceof ArrayBuffer || (Array.isArray(given) && given.every((one) => one === (one & 255)));
+    const view = isBytes ? new Uint8Array(given) : given;
+    if (!ArrayBuffer.isView(view)) refuse('output.write takes bytes: pass a text through new TextEncoder().encode');
+    for (let at = 0; at < view.byteLength; at += CHUNK_BYTES) {
+      write(new Uint8Array(view.buffer, view.byteOffset + at, Math.min(CHUNK_BYTES, view.byteLength - at)));
     }
   };
 }
@@ -52,6 +99,8 @@ for (const [method, level] of Object.entries(LEVELS)) {
 
 // The host has no timers. Packages use one without a delay only to continue later, which needs none.
 const { setTimeout: setTimer, clearTimeout: clearTimer } = globalThis;
+// An exception in such a callback then counts as a rejection that nothing handles.
+globalThis.queueMicrotask = (callback) => void Promise.resolve().then(() => callback());
 const waiting = new Set();
 let lastTimer = 0;
 globalThis.setTimeout = (callback, delay, ...values) => {
@@ -91,9 +140,17 @@ for (const [type, name, first] of [
 }
 
 for (const [owner, name] of [
+  [Date, 'now'],
   [Math, 'random'],
   [crypto, 'randomUUID'],
   [crypto, 'getRandomValues'],
 ]) {
-  guard(owner, name, () => !called && TOO_EARLY);
+  guard(owner, name, () => !called && refuse(TOO_EARLY));
 }
+
+globalThis.Date = new Proxy(Date, {
+  apply: (own) => (called ? own() : refuse(TOO_EARLY)),
+  construct: (own, values, type) =>
+    called || values.length > 0 ? Reflect.construct(own, values, type) : refuse(TOO_EARLY),
+});
+Date.prototype.constructor = Date;

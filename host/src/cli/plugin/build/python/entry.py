@@ -19,6 +19,8 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import IO, Any, Self
 
+import waybill_guards
+
 # Where the compiler mounts the standard library, the bindings, the plugin's sources and its packages.
 LIBRARY, BINDINGS, SOURCES, PACKAGES = "/python", "/world", "/0", "/1"
 # The compiler's own helpers.
@@ -61,7 +63,7 @@ def start(module: str, native: dict[str, str]) -> type:
     tempfile.tempdir = "/tmp"
     sys.excepthook = report
     try:
-        return __import__(module).WitWorld
+        return waybill_guards.load(module, SOURCES)
     except Exception as error:
         explain(error, native)
         raise

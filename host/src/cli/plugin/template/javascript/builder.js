@@ -1,6 +1,6 @@
 // Builds the partner's file: a header, a line for each row, and a trailer that counts them.
 
-import { open } from 'waybill:partner/source@0.4.0';
+import { open } from 'waybill:partner/source@0.5.0';
 
 export function declare() {
   return [{ name: 'sender', kind: { tag: 'text' }, required: true }];
@@ -16,9 +16,15 @@ export function build(job, output) {
 
   line('HEADER', job.settings.find(({ name }) => name === 'sender').value, job.deliveryKey);
   const rows = open('contacts', job.scope);
+  const places = ['number', 'name', 'city', 'newsletter'].map((wanted) => {
+    const place = rows.columns().findIndex(({ name }) => name === wanted);
+    if (place < 0) throw { tag: 'invalid', val: `the query has no column ${wanted}` };
+    return place;
+  });
   let count = 0n;
   for (let batch = rows.next(500); batch.length > 0; batch = rows.next(500)) {
-    for (const [number, name, city, newsletter] of batch) {
+    for (const row of batch) {
+      const [number, name, city, newsletter] = places.map((place) => row[place]);
       count += 1n;
       if ([number, name, city].some(({ tag }) => tag === 'null')) {
         // A failure's text is shown to the operators: name the place, and do not quote the row.

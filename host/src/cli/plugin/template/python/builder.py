@@ -8,7 +8,7 @@ from wit_world.imports import source
 from wit_world.imports.output import File
 from wit_world.imports.settings import Declaration, Kind_Text
 from wit_world.imports.source import Value_Boolean, Value_Null
-from wit_world.imports.types import Failure_Other, Job
+from wit_world.imports.types import Failure_Invalid, Failure_Other, Job
 
 
 class WitWorld:
@@ -25,8 +25,13 @@ class WitWorld:
         settings = {setting.name: setting.value for setting in job.settings}
         line("HEADER", settings["sender"], job.delivery_key)
         rows, count = source.open("contacts", job.scope), 0
+        columns, wanted = [column.name for column in rows.columns()], ["number", "name", "city", "newsletter"]
+        if missing := [name for name in wanted if name not in columns]:
+            raise Err(Failure_Invalid(f"the query has no column {missing[0]}"))
+        places = [columns.index(name) for name in wanted]
         while batch := rows.next(500):
-            for number, name, city, newsletter in batch:
+            for row in batch:
+                number, name, city, newsletter = (row[place] for place in places)
                 count += 1
                 if Value_Null() in (number, name, city):
                     # A failure's text is shown to the operators: name the place, and do not quote the row.

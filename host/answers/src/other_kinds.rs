@@ -1,0 +1,49 @@
+//! Searches a file that the reader takes for no answer, because one that quotes a delivery of ours may refuse or return it.
+
+use std::collections::BTreeSet;
+
+use waybill_rules::answers::MOST_WORD_BYTES;
+use waybill_source::RowSecret;
+use waybill_spool::SpoolFile;
+use waybill_store::answers::reading;
+
+use crate::error::RoundError;
+use crate::visit::Visit;
+
+const BLOCK_BYTES: usize = 128 << 10;
+/// What stands between the values of XML, X12, EDIFACT, JSON and tables.
+const SEPARATORS: &str = "<>*~|,;:+'\"";
+/// Shorter words and numbers, such as codes, amounts and dates, would be ours by chance.
+const SHORTEST_WORD: usize = 4;
+const SHORTEST_NUMBER: usize = 9;
+
+/// Says why the file needs a person, if it does.
+pub(crate) async fn why_it_matters(
+    visit: &Visit<'_>,
+    fetched: SpoolFile,
+    secret: &RowSecret,
+) -> Result<Option<String>, RoundError> {
+    let opened = visit.served.bundle.open_answer(&visit.served.destination, fetched, visit.spool).await;
+    let content = opened.map_err(|error| RoundError::Reading(error.to_string()))?;
+    for offset in (0..content.bytes()).step_by(BLOCK_BYTES) {
+        // Blocks overlap, so that each word is whole in one of them.
+        let words = words_in(&String::from_utf8_lossy(&content.read_at(offset, BLOCK_BYTES + MOST_WORD_BYTES).await?));
+        let rows: Vec<_> = words.iter().map(|word| secret.key([word.as_str()])).collect();
+        if let Some(key) = reading::delivery_quoted_by(visit.pool, visit.round, &words, &rows).await? {
+            return Ok(Some(format!(
+                "it quotes the delivery {key} or one of its rows, in a kind of message that the reader does not read; see whether it refuses or returns something, and if such files never do, leave them out of `name` under [answers] in partner.toml"
+            )));
+        }
+    }
+    Ok(None)
+}
+
+fn words_in(text: &str) -> Vec<String> {
+    let values = text.split(|character: char| character.is_control() || SEPARATORS.contains(character));
+    let words = values.flat_map(|value| value.split([' ', '/']).chain([value.trim()]));
+    let is_telling = |word: &&str| {
+        let shortest = if word.bytes().all(|byte| byte.is_ascii_digit()) { SHORTEST_NUMBER } else { SHORTEST_WORD };
+        (shortest..=MOST_WORD_BYTES).contains(&word.len())
+    };
+    words.filter(is_telling).collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
+}

@@ -1,0 +1,173 @@
+//! What a destination owes: the balance, a person's decision after it, and lists of rows.
+
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use waybill_operations::rows::{self, BalancedRows};
+use waybill_operations::words::counted;
+use waybill_operations::{destinations, row_words};
+use waybill_rules::access::AccessRole;
+use waybill_rules::job::status::Role;
+use waybill_store::rows::owed::{self, LookedUpRow, OwedRow};
+
+use super::fields::{Done, Words};
+use super::rows::{MOST_BODY_BYTES, time_for_query, with_queries};
+use crate::operation::{Context, Operation, Result};
+use crate::route::Route;
+
+const MOST_LISTED: u16 = 10_000;
+
+/// Check a destination's record of rows against its source.
+///
+/// It sends nothing, and may take 100 seconds. The rows that it finds are owed from then on.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BalanceRows {
+    /// The destination's name or id.
+    pub destination: String,
+    /// How far it looks back. By default as far as the rule `balance` says, or 90 days.
+    pub back_seconds: Option<u32>,
+}
+
+impl Operation for BalanceRows {
+    type Answer = Done<BalancedRows>;
+    const ROUTE: Route = Route {
+        login: Role::Worker,
+        at_worker: true,
+        ..Route::post("row.balance", "/destinations/{destination}/row-balances", AccessRole::Operator)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let destination = with_queries(context, &self.destination).await?;
+        let reach = self.back_seconds.map(|seconds| Duration::from_secs(seconds.into()));
+        let balanced = rows::balance(&context.pool, &destination, reach, time_for_query(context)).await?;
+        let outcome = if balanced.needs_person {
+            "RowsOwed"
+        } else if balanced.queries.iter().any(|one| !one.not_checked.is_empty()) {
+            "NotAllChecked"
+        } else {
+            "Balanced"
+        };
+        Ok(Done::new(outcome, balanced.in_words().replace("DESTINATION", &destination.name), balanced))
+    }
+}
+
+/// Send or write off the rows that balances have found and that no run would take.
+///
+/// It runs no query. Rows that a restore or a new key may have forgotten are never sent by this.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DecideBalancedRows {
+    /// The destination's name or id.
+    pub destination: String,
+    /// True lets them go into the next file, and false writes them off.
+    pub send: bool,
+    pub reason: Words,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct DecidedRows {
+    pub rows: u64,
+}
+
+impl Operation for DecideBalancedRows {
+    type Answer = Done<DecidedRows>;
+    const ROUTE: Route = Route::post("row.decide", "/destinations/{destination}/row-decisions", AccessRole::Operator);
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
+        let rows =
+            rows::decide_balanced(&context.pool, context.tenant, destination, self.send, &context.by(), &self.reason.0)
+                .await?;
+        let (outcome, sentence) = match (rows, self.send) {
+            (0, _) => ("NothingToDecide", "No balance has found rows that wait for this decision.".to_owned()),
+            (_, true) => (
+                "Due",
+                format!("The next job reaches back for {}. Wait for it, or create one now.", counted(rows, "row")),
+            ),
+            (_, false) => ("WrittenOff", format!("Wrote off {}.", counted(rows, "row"))),
+        };
+        Ok(Done::new(outcome, sentence, DecidedRows { rows }))
+    }
+}
+
+/// List the rows that a destination owes, with their keys where those are stored.
+///
+/// It lists at most 10,000, beginning with those that need a person. Reading them is recorded in the audit.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ListOwedRows {
+    /// The destination's name or id.
+    pub destination: String,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct OwedRows {
+    pub rows: Vec<OwedRow>,
+}
+
+impl Operation for ListOwedRows {
+    type Answer = Done<OwedRows>;
+    const ROUTE: Route = Route {
+        role: AccessRole::Downloader,
+        login: Role::Api,
+        confidential: true,
+        audited: true,
+        ..Route::get("row.owed", "/destinations/{destination}/owed-rows")
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
+        let sentence = row_words::owed(&owed::summary(&context.pool, destination).await?.owed);
+        let none = "No row waits for a later file. Rows in unsettled files, and refused rows that nobody has released, are shown with their jobs.";
+        let rows = owed::list(&context.pool, destination, MOST_LISTED).await?;
+        Ok(Done::new("Listed", sentence.unwrap_or_else(|| none.to_owned()), OwedRows { rows }))
+    }
+}
+
+/// Ask how up to 10,000 rows stand.
+///
+/// It changes nothing, and shows no content of files and no reasons of the partner.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LookUpRows {
+    /// The destination's name or id.
+    pub destination: String,
+    /// The query's name. Not needed if only one has a `row_key`.
+    pub query: Option<String>,
+    /// One key after another, each with one value for each column of the `row_key`.
+    #[serde(default)]
+    pub keys: Vec<String>,
+    /// The text of a file with one key a line, or of a CSV file whose first line names the key's columns.
+    pub key_file: Option<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct LookedUpRows {
+    /// In the order of the keys.
+    pub rows: Vec<LookedUpRow>,
+}
+
+impl Operation for LookUpRows {
+    type Answer = LookedUpRows;
+    const ROUTE: Route = Route {
+        confidential: true,
+        only_reads: true,
+        most_body_bytes: MOST_BODY_BYTES,
+        ..Route::post("row.look_up", "/destinations/{destination}/row-lookups", AccessRole::Reader)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
+        let rows = rows::look_up(
+            &context.pool,
+            context.tenant,
+            destination,
+            self.query.as_deref(),
+            &self.keys,
+            self.key_file.as_deref(),
+        );
+        Ok(LookedUpRows { rows: rows.await? })
+    }
+}

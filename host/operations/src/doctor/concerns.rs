@@ -1,0 +1,89 @@
+//! The checks for single files, answers and destinations that wait for a person.
+
+use std::collections::{HashMap, HashSet};
+
+use waybill_store::health::{Concern, DestinationHealth};
+
+use super::diagnosis::{Diagnosis, problem};
+use super::rows;
+
+/// Each kind of concern, with what to do about it.
+const ADVICE: [(&str, &str); 18] = [
+    (
+        "undelivered",
+        "These files were not delivered. `waybill job explain` says how to deliver one. If it is no longer needed, use `waybill job give-up`.",
+    ),
+    (
+        "contradiction",
+        "Read `waybill job explain`, and ask the partner. Then correct the record, or use `waybill job dismiss` if it is right.",
+    ),
+    (
+        "rows_refused",
+        "The partner has accepted the other rows, so do not send these files again. `waybill job answers` lists the refused rows, and `waybill job explain` says how to send only those.",
+    ),
+    (
+        "missing_file",
+        "Check the program that creates these jobs. `waybill status` shows how to dismiss a file that will not come.",
+    ),
+    ("deadline_missed", "These files should be there by now. Deliver them, or use `waybill job give-up`."),
+    ("small_export", "These exports are empty or much smaller than expected. `waybill job approve` or cancel them."),
+    (
+        "approval",
+        "These files are built, and leave once a person approves them. `waybill job explain` says why each waits, and who can approve it.",
+    ),
+    (
+        "unclear_answer",
+        "Such a file may be a refusal. Read it, and correct the job's record or [contract.acknowledgment]. The finding ends when a check no longer finds the file, or a week after the last check.",
+    ),
+    (
+        "answer_needs_person",
+        "These files of partners cannot be read, or are tied to no job, and may be refusals. `waybill answer show` says why, and how to tie or dismiss one.",
+    ),
+    ("answers_not_fetched", "A refusal may go unseen until this is fixed. Then try again with `waybill answer fetch`."),
+    (
+        "answer_overdue",
+        "The partner has not decided on these files within the agreed period. Ask them. The finding ends with their decision, or after a week.",
+    ),
+    ("order_blocked", "Later jobs wait for these. Settle or replace them, or use `waybill job give-up`."),
+    ("serial_held", "After a restore, state the last number with `waybill destination serial --last`."),
+    (
+        "rows_held",
+        "The record may lack these rows, so the destination's jobs wait. Get their keys from the partner, add them with `waybill row skip DESTINATION --keys FILE`, then run `waybill row confirm DESTINATION --reason WORDS`.",
+    ),
+    (
+        "standing_order_held",
+        "After a restore, these replace nothing until you give them again with `waybill destination standing-order --times`.",
+    ),
+    (
+        "unknown_file",
+        "A file that Waybill does not know has this name, so every job fails. If it may be overwritten, `waybill job adopt` it; `waybill job explain` says more.",
+    ),
+    (
+        "name_taken",
+        "These jobs have waited for over an hour for their file's name. Ask the partner to take or remove our previous file, and they leave by themselves.",
+    ),
+    ("schedule_stuck", "`waybill schedule list` says what is wrong."),
+];
+
+/// The findings of each check keep the order of the concerns, which is the newest first.
+pub(super) fn diagnoses(concerns: &[Concern], destinations: &[DestinationHealth]) -> Vec<Diagnosis> {
+    let tenants: HashMap<_, _> = destinations.iter().map(|one| (one.id, &one.tenant)).collect();
+    let has_several_tenants = tenants.values().collect::<HashSet<_>>().len() > 1;
+    let in_words = |one: &Concern| {
+        let tenant = tenants.get(&one.destination).filter(|_| has_several_tenants);
+        let tenant = tenant.map(|tenant| format!(" of {tenant}")).unwrap_or_default();
+        let job = one.job.map(|job| format!(" (job {job})")).unwrap_or_default();
+        let answer = one.answer.map(|answer| format!(" (answer {answer})")).unwrap_or_default();
+        let why = one.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+        format!("{}{tenant}: {}{job}{answer}{why}", one.destination_name, one.subject)
+    };
+    let diagnose = |(kind, advice)| Diagnosis {
+        findings: concerns.iter().filter(|one| one.kind == kind).map(in_words).collect(),
+        ..problem(kind, [], advice)
+    };
+    ADVICE.into_iter().chain(rows::CONCERNS).map(diagnose).collect()
+}
+
+pub(super) fn has_check(check: &str) -> bool {
+    ADVICE.into_iter().chain(rows::CONCERNS).any(|(kind, _)| kind == check)
+}

@@ -1,0 +1,44 @@
+//! The doctor's advice about owed rows and their sources.
+
+use waybill_store::rows::owed::RowNote;
+
+use super::diagnosis::{Diagnosis, note};
+
+/// Each kind of concern, with its advice.
+pub(super) const CONCERNS: [(&str, &str); 7] = [
+    (
+        "rows_owed",
+        "The partner lacks these rows. `waybill row owed DESTINATION` lists them, and `waybill job explain` says what to do.",
+    ),
+    (
+        "rows_question",
+        "Jobs wait for the answer to one question. `waybill destination show DESTINATION` asks it, and `waybill row confirm DESTINATION --answer yes|no` answers it.",
+    ),
+    (
+        "rows_missed",
+        "No run would take these rows. `waybill row owed DESTINATION` lists them. Decide with `waybill row balance DESTINATION --send` or `--write-off`.",
+    ),
+    (
+        "rows_without_job",
+        "These rows wait for a next file, and none has come. `waybill row owed DESTINATION` names the deliveries that found them. Create a job with the same parameters, or write them off with `waybill job give-up`.",
+    ),
+    (
+        "rows_limited",
+        "Rows that have left count against a LIMIT too. Remove it, and cap the file with `max_rows` beside the query's `row_key`.",
+    ),
+    (
+        "source_behind",
+        "Newer rows cannot leave, and jobs for later periods wait. Mend the replication, or read from the primary. The finding ends with the next build.",
+    ),
+    ("balance_failed", "Fix the cause, then run `waybill row balance DESTINATION`."),
+];
+
+pub(super) fn notes(found: &[RowNote]) -> Vec<Diagnosis> {
+    [
+        ("rows_to_follow", "These rows are owed, and go into the next file."),
+        ("source_in_doubt", "Each finding says what may lose rows. It ends with the first build that no longer notices it."),
+        ("no_balance", "A row that is entered later than the query's margin is missed in silence. Set `balance = \"90d\"` under [destination.rules], and a host looks for such rows each day."),
+    ]
+    .map(|(check, advice)| note(check, found.iter().filter(|one| one.check == check).map(|one| one.finding.clone()), advice))
+    .into()
+}

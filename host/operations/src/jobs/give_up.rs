@@ -1,0 +1,273 @@
+//! One step after which nothing of a delivery leaves or blocks. It can be repeated, also after it was interrupted.
+
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::Status;
+use waybill_store::order::{self, TurnRelease};
+use waybill_store::owed::problems::{self, FileState};
+use waybill_store::rows::decisions::{self, RowsDecision};
+use waybill_store::rows::of_job::FateOfRows;
+use waybill_store::rows::owed::WhyOwed;
+use waybill_store::{self as store, Pool};
+
+use super::cancel::{CancelRequest, cancel};
+use super::held::require_released;
+use super::read::{find, record};
+use crate::action::{Action, Input, JobRef};
+use crate::error::{OperationError, RefusalKind};
+use crate::explain::{DeliveryState, Record};
+use crate::message::Message;
+use crate::words::counted;
+
+/// How long it waits for a running job to stop, or for the rest of a set to end.
+const END_WITHIN: Duration = Duration::from_secs(15);
+
+pub struct GiveUpRequest {
+    pub rows: Option<RowsDecision>,
+    pub dry_run: bool,
+    /// Otherwise the person is an approver, who may only refuse a file that awaits an approval.
+    pub is_operator: bool,
+    pub cancel: CancelRequest,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct GivenUp {
+    #[serde(flatten)]
+    pub job: JobRef,
+    pub dry_run: bool,
+    /// Null if the destination withholds no rows.
+    pub decision: Option<RowsDecision>,
+    /// How many rows the decision is about.
+    pub rows: u64,
+}
+
+/// Why a dismissal or a release of this job is refused, if it would send or drop rows unasked.
+pub async fn undecided_rows(pool: &Pool, job: &Job) -> Result<Option<Message>, OperationError> {
+    if store::job_conditions(pool, job.id).await?.keyed.queries.is_empty() {
+        return Ok(None);
+    }
+    let found = record(pool, job.into()).await?;
+    Ok(found
+        .has_undecided_rows()
+        .then(|| question(&found).text(" Decide with: ").action(Action::GiveUp { job: job.into(), has_rows: true })))
+}
+
+/// Returns what was decided, and the sentences that say so.
+pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Result<(GivenUp, String), OperationError> {
+    let mut found = record(pool, named).await?;
+    if found.delivery().job != named.id {
+        found = record(pool, JobRef { id: found.delivery().job, ..named }).await?;
+    }
+    let job = JobRef::from(&found.job);
+    require_released(pool, &found.job).await?;
+    let conditions = store::job_conditions(pool, job.id).await?;
+    let is_refusal = found.job.status == Status::Queued && conditions.file_to_approve().is_some();
+    if !(request.is_operator || (is_refusal && request.rows.is_none_or(|rows| rows == RowsDecision::Held))) {
+        let text = "An approver can only refuse a file that awaits an approval, and its rows must be `held`. Anything else needs the role operator.";
+        return Err(OperationError::refused(RefusalKind::Forbidden, "Forbidden", Message::new(text)));
+    }
+    let decision = checked_decision(&found, request.rows.or((!request.is_operator).then_some(RowsDecision::Held)))?;
+    let given_up = GivenUp { job, dry_run: request.dry_run, decision, rows: rows_at_stake(&found) };
+    let mut effect = decision.map(|decision| effect(&found, decision)).unwrap_or_default();
+    if decision.is_some() && conditions.set.is_some_and(|set| set.has_begun) && found.job.status != Status::Completed {
+        effect += " The rows in the set's files that did arrive count as sent. If the partner discards a partial set, release them too, with `waybill row release --job`.";
+    }
+    if request.dry_run {
+        return Ok((given_up, format!("Nothing was changed. This would give the delivery up.{effect}")));
+    }
+    let (by, reason) = (&request.cancel.by, request.cancel.reason.as_deref().unwrap_or_default());
+    decisions::hold_rows_of(pool, job.id, decision.is_some_and(|decision| decision != RowsDecision::Owed)).await?;
+    let ended = Box::pin(end(pool, job, &request.cancel)).await;
+    if matches!(&ended, Err(OperationError::Refused(refusal)) if refusal.kind == RefusalKind::Conflict) {
+        decisions::hold_rows_of(pool, job.id, false).await?;
+    }
+    ended?;
+    if let Some(decision) = decision.filter(|_| found.release_of_refused().is_none()) {
+        let only_stuck = found.state_with_rows() == Some(FileState::RowsOwed);
+        while decisions::decide_rows_of(pool, job.id, decision, only_stuck, by, reason).await? {}
+    }
+    decisions::hold_rows_of(pool, job.id, false).await?;
+    let own = store::job_conditions(pool, job.id).await?.set.and_then(|set| set.files.last().map(|file| file.job));
+    let release = order::release_turn(pool, own.unwrap_or(job.id), by).await?;
+    let turn = if release.released { format!(" Later jobs go on.{}", serial_after(&release)) } else { String::new() };
+    let first = if found.job.status == Status::Completed {
+        "Its file stays delivered."
+    } else {
+        "The delivery is given up, and no file of it leaves any more."
+    };
+    Ok((given_up, format!("{first}{turn}{effect}")))
+}
+
+/// Refuses what cannot be given up, and a decision that would not do what the person expects.
+fn checked_decision(found: &Record, decision: Option<RowsDecision>) -> Result<Option<RowsDecision>, OperationError> {
+    let refuse = |code, text: &str| {
+        Err(OperationError::conflict(code, Message::new(text).see(Action::Explain((&found.job).into()))))
+    };
+    let is_in_doubt = found
+        .rows
+        .as_ref()
+        .is_some_and(|rows| rows.fate == FateOfRows::InDoubt || rows.owed.state == Some(FileState::Unknown));
+    if is_in_doubt
+        || found.job.status == Status::Delivering
+        || matches!(found.delivery().state, DeliveryState::Unknown | DeliveryState::Found)
+    {
+        return refuse(
+            "OutcomeUnknown",
+            "The partner may have this file, so it cannot be given up before its outcome is settled.",
+        );
+    }
+    let rows = rows_at_stake(found);
+    if found.job.status == Status::Completed && rows == 0 && !found.has_undecided_rows() {
+        return refuse(
+            "AlreadyDelivered",
+            "The file is delivered, and none of the rows in it is owed. There is nothing to give up.",
+        );
+    }
+    if !found.withholds_rows() {
+        return Ok(decision.filter(|_| rows > 0));
+    }
+    let is_known = found.rows.as_ref().is_some_and(|rows| rows.owed.is_known);
+    match (decision, found.release_of_refused()) {
+        (None, None) if is_known && rows == 0 => Ok(None),
+        (None, _) => Err(OperationError::conflict(
+            "RowsOwed",
+            question(found).text(" Say which with ").input(Input::Rows).text("."),
+        )),
+        (Some(RowsDecision::Owed | RowsDecision::Held), Some(release)) => {
+            let text = "Nothing was changed. Refused rows count as sent until they are released: ";
+            Err(OperationError::conflict("RowsRefused", Message::new(text).action(release)))
+        }
+        (Some(RowsDecision::WrittenOff | RowsDecision::Held), None) if !is_known && rows == 0 => refuse(
+            "RowsUnknown",
+            "Nothing was changed. No file was built, so Waybill does not know which rows you mean. Record those that the partner has got in another way with `waybill row skip --keys`, then give the job up with its other rows owed.",
+        ),
+        (Some(RowsDecision::Held), None)
+            if found.rows.as_ref().is_some_and(|rows| rows.owed.counts.contains_key(&WhyOwed::OnItsWay)) =>
+        {
+            refuse(
+                "RowsMovedOn",
+                "Nothing was changed. A later file has taken its rows. Give that one up to hold them.",
+            )
+        }
+        (Some(_), _) => Ok(decision),
+    }
+}
+
+fn rows_at_stake(found: &Record) -> u64 {
+    let Some(rows) = &found.rows else { return 0 };
+    let taken = rows.queries.iter().filter(|one| one.is_complete).map(|one| one.taken).sum();
+    let counts =
+        rows.owed.counts.iter().filter(|(why, _)| why.needs_person() || rows.owed.state != Some(FileState::RowsOwed));
+    let surplus = if rows.owed.state == Some(FileState::RowsOwed) { 0 } else { rows.owed.surplus };
+    let owed = counts.map(|(_, count)| count).sum::<u64>().saturating_sub(surplus) + rows.owed.dropped;
+    match found.release_of_refused() {
+        Some(Action::ReleaseRows { .. }) => taken,
+        Some(_) => found
+            .family
+            .standing(&found.job)
+            .map_or(0, |standing| standing.refused_rows.saturating_sub(standing.released_rows)),
+        None if rows.fate == FateOfRows::Pending => owed + taken,
+        None => owed,
+    }
+}
+
+fn subject(found: &Record) -> String {
+    match rows_at_stake(found) {
+        0 if !found.rows.as_ref().is_some_and(|rows| rows.owed.is_known) => "the rows that are due".to_owned(),
+        rows if found.release_of_refused().is_some() => counted(rows, "refused row"),
+        rows => counted(rows, "row"),
+    }
+}
+
+fn question(found: &Record) -> Message {
+    Message::new(format!(
+        "Nothing was changed. Is the partner still owed {}? Rows that are `owed` go into the next file. Rows that are `written-off` go into none, as when they were paid by hand. Rows that are `held` wait until their values change.",
+        subject(found)
+    ))
+}
+
+fn effect(found: &Record, decision: RowsDecision) -> String {
+    let owed = found.rows.as_ref().map(|rows| rows.owed.clone()).unwrap_or_default();
+    let rows = subject(found);
+    let mut text = match decision {
+        RowsDecision::Owed => return format!(" Still owed, for the next file whose query returns them: {rows}."),
+        RowsDecision::WrittenOff => format!(" Written off, and put into no later file: {rows}."),
+        RowsDecision::Held => {
+            format!(" Held until their values change, or a person says that they are owed or written off: {rows}.")
+        }
+    };
+    if owed.counts.contains_key(&WhyOwed::OnItsWay) {
+        text += " Some are in a later file, which may have left already.";
+    }
+    let taken: u64 = found.rows.iter().flat_map(|rows| &rows.queries).map(|one| one.taken).sum();
+    if found.job.status != Status::Completed && taken > rows_at_stake(found) {
+        text += " Its other rows are not affected, and may have arrived in later files.";
+    }
+    if owed.surplus > 0 {
+        text += &format!(" Still owed, because they were not in its file: {}.", counted(owed.surplus, "row"));
+    }
+    if !owed.is_known {
+        text += " Its build broke off, so rows that it had not read still go into the next file.";
+    }
+    text
+}
+
+/// Stops the delivery, waits until it has ended, and closes its problem.
+async fn end(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result<(), OperationError> {
+    let dismiss = async |id| {
+        problems::dismiss(pool, job.tenant, id, &request.by, request.reason.as_deref().unwrap_or_default()).await
+    };
+    let status = find(pool, job).await?.status;
+    // A dismissal that comes first keeps the state from saying "canceled" of a file that was sent and failed.
+    if status.is_terminal() {
+        dismiss(job.id).await?;
+    }
+    if status == Status::Completed {
+        return Ok(());
+    }
+    match cancel(pool, job, request).await {
+        Err(OperationError::Refused(refusal)) if refusal.kind == RefusalKind::Conflict => {}
+        other => drop(other?),
+    }
+    let until = tokio::time::Instant::now() + END_WITHIN;
+    loop {
+        let now = record(pool, job).await?;
+        let is_set_open = store::job_conditions(pool, job.id)
+            .await?
+            .set
+            .is_some_and(|set| set.files.last().is_some_and(|own| !own.status.is_terminal()));
+        match now.delivery().state {
+            DeliveryState::NotDelivered if !is_set_open => break,
+            DeliveryState::Delivered | DeliveryState::Unknown | DeliveryState::Found => {
+                let text = "It was too late: the file has left, or may have. Nothing was decided about its rows.";
+                return Err(OperationError::conflict("TooLate", Message::new(text).see(Action::Explain(job))));
+            }
+            _ if tokio::time::Instant::now() > until => {
+                let text = "The delivery was asked to stop, and has not ended yet. Repeat this in a moment.";
+                return Err(OperationError::try_again("Busy", Message::new(text)));
+            }
+            _ => tokio::time::sleep(Duration::from_millis(250)).await,
+        }
+    }
+    if let Some(other) = dismiss(job.id).await?.found_job.filter(|other| *other != job.id) {
+        dismiss(other).await?;
+    }
+    Ok(())
+}
+
+/// What a release means for the job's serial number. It is empty, or begins with a blank.
+pub fn serial_after(release: &TurnRelease) -> String {
+    match release.serial {
+        None => String::new(),
+        Some(serial) if release.given_back && release.has_periods => {
+            format!(" Its number, {serial}, goes to the next job, unless the counter starts again before that.")
+        }
+        Some(serial) if release.given_back => format!(" The next job gets its number, {serial}."),
+        Some(serial) => format!(
+            " The number {serial} is not used again, because the partner may have a file with that number or a later one. Tell them that it may be missing."
+        ),
+    }
+}

@@ -1,0 +1,81 @@
+//! Owed rows and sums of amounts, in words.
+
+use std::collections::BTreeMap;
+
+use waybill_store::rows::of_job::AmountSum;
+use waybill_store::rows::owed::{LookedUpRow, OwedRow, RowStanding, WhyOwed};
+
+use crate::words::{bounded, counted, grouped};
+
+pub const fn why_owed(why: WhyOwed) -> &'static str {
+    match why {
+        WhyOwed::Bad => "refused by the builder",
+        WhyOwed::Held => "held by a person",
+        WhyOwed::Missing => "no longer returned by the query",
+        WhyOwed::Late => "older than a run looks back",
+        WhyOwed::Unsure => "not checked (a restore or a new key may have forgotten a delivery)",
+        WhyOwed::Due => "due for the next file",
+        WhyOwed::OnItsWay => "in a later file that is not settled",
+    }
+}
+
+pub const fn standing(standing: RowStanding) -> &'static str {
+    match standing {
+        RowStanding::Delivered => "delivered",
+        RowStanding::OnItsWay => "on the way",
+        RowStanding::InDoubt => "in doubt",
+        RowStanding::Refused => "refused",
+        RowStanding::Owed => "owed",
+        RowStanding::WrittenOff => "written off",
+        RowStanding::NotOnRecord => "not on record",
+    }
+}
+
+/// For example `3 rows are owed: 1 refused by the builder, 2 due for the next file.`
+pub fn owed(counts: &BTreeMap<WhyOwed, u64>) -> Option<String> {
+    let all: u64 = counts.values().sum();
+    let parts: Vec<_> = counts.iter().map(|(why, rows)| format!("{} {}", grouped(*rows), why_owed(*why))).collect();
+    (all > 0)
+        .then(|| format!("{} {} owed: {}.", counted(all, "row"), if all == 1 { "is" } else { "are" }, parts.join(", ")))
+}
+
+pub(crate) fn money(sum: &str, currency: &str) -> String {
+    format!("{sum} {currency}").trim_end().to_owned()
+}
+
+/// For example `30.50 EUR in 2 rows, 20.50 EUR accepted, 10.00 EUR refused`.
+pub fn sums(sums: &[AmountSum]) -> Option<String> {
+    let has_several_queries = sums.first().zip(sums.last()).is_some_and(|(first, last)| first.query != last.query);
+    let in_words = |one: &AmountSum| {
+        let query = if has_several_queries { format!(" of {}", one.query) } else { String::new() };
+        let mut parts = vec![format!("{} in {}{query}", money(&one.sent, &one.currency), counted(one.rows, "row"))];
+        for (sum, verdict) in [(&one.accepted, "accepted"), (&one.refused, "refused")] {
+            parts.extend(sum.iter().map(|sum| format!("{} {verdict}", money(sum, &one.currency))));
+        }
+        parts.join(", ")
+    };
+    (!sums.is_empty()).then(|| sums.iter().map(in_words).collect::<Vec<_>>().join("; "))
+}
+
+pub const OWED_COLUMNS: [&str; 4] = ["Key", "Query", "Found by", "Why it is owed"];
+
+pub fn owed_cells(row: &OwedRow) -> [String; 4] {
+    [
+        row.key.as_ref().map_or_else(|| format!("({})", counted(row.rows, "row")), |key| bounded(&key.join(", "), 200)),
+        row.query.clone(),
+        row.delivery_key.clone().unwrap_or_else(|| "a balance or a release".to_owned()),
+        row.cause.iter().fold(why_owed(row.why).to_owned(), |why, cause| format!("{why}: {}", bounded(cause, 400))),
+    ]
+}
+
+pub const LOOKED_UP_COLUMNS: [&str; 3] = ["Key", "Standing", "Delivery key"];
+
+pub fn looked_up_cells(row: &LookedUpRow) -> [String; 3] {
+    let is_accepted =
+        row.standing == RowStanding::Delivered && row.verdict == Some(waybill_rules::answers::AnswerResult::Accepted);
+    [
+        bounded(&row.key.join(", "), 200),
+        if is_accepted { "accepted" } else { standing(row.standing) }.to_owned(),
+        row.delivery_key.clone().unwrap_or_default(),
+    ]
+}

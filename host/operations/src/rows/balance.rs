@@ -1,0 +1,185 @@
+//! Checks a destination's record against its source, on request or each day, and carries out what a person then decides.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+use waybill_plugin::{Destination, Registry};
+use waybill_rows::{Balance, BalancedQuery};
+use waybill_rules::rows::SendRule;
+use waybill_spool::Spool;
+use waybill_store::Pool;
+use waybill_store::rows::owed::{self, RowStanding, WhyOwed};
+use waybill_store::rows::{balance as stored, decisions, records};
+
+use super::records::{records_in_force, unanswered};
+use crate::error::OperationError;
+use crate::message::Message;
+use crate::row_words::{self, money};
+use crate::words::{counted, grouped};
+
+const DEFAULT_REACH: Duration = Duration::from_hours(90 * 24);
+const DAILY_WITHIN: Duration = Duration::from_mins(30);
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct BalancedRows {
+    pub destination: Uuid,
+    pub queries: Vec<BalancedQuery>,
+    /// All rows that the destination owes now, also those that the query no longer returns.
+    pub owed: BTreeMap<WhyOwed, u64>,
+    /// Some of them do not leave until a person acts.
+    pub needs_person: bool,
+}
+
+impl BalancedRows {
+    fn counts_in_words(&self) -> String {
+        self.queries.iter().map(query_in_words).collect::<Vec<_>>().join("\n")
+    }
+
+    pub fn in_words(&self) -> String {
+        let advice = [
+            (
+                WhyOwed::Late,
+                "Send the older rows with `waybill row balance DESTINATION --send`, or write them off with `--write-off`.",
+            ),
+            (
+                WhyOwed::Unsure,
+                "Ask the partner about the rows that are not checked. Send those that they lack with `waybill row release`, then write the others off.",
+            ),
+        ];
+        let mut lines = vec![self.counts_in_words()];
+        lines.extend(row_words::owed(&self.owed));
+        lines.extend(self.needs_person.then(|| "`waybill row owed` lists them.".to_owned()));
+        lines
+            .extend(advice.into_iter().filter(|(why, _)| self.owed.contains_key(why)).map(|(_, text)| text.to_owned()));
+        lines.join("\n") + "\nNothing was sent."
+    }
+}
+
+fn query_in_words(balanced: &BalancedQuery) -> String {
+    use RowStanding::{Delivered, InDoubt, OnItsWay, Owed, Refused, WrittenOff};
+    let count = |standing| {
+        let own = || balanced.tallies.iter().filter(|one| one.standing == standing);
+        let rows: u64 = own().map(|one| one.rows).sum();
+        let sums: Vec<_> = own().filter_map(|one| Some(money(one.sum.as_ref()?, one.currency.as_ref()?))).collect();
+        let sums = if sums.is_empty() { String::new() } else { format!(" ({})", sums.join(", ")) };
+        (rows > 0 || !matches!(standing, InDoubt | Refused))
+            .then(|| format!("{} {}{sums}", grouped(rows), row_words::standing(standing)))
+    };
+    let mut sentences = Vec::new();
+    if balanced.batch.is_some() {
+        let counts: Vec<_> =
+            [Delivered, OnItsWay, InDoubt, Refused, Owed, WrittenOff].into_iter().filter_map(count).collect();
+        let mut subject = vec![balanced.query.clone()];
+        subject.extend(balanced.scope.iter().map(|(name, value)| format!("{name}={value}")));
+        subject.extend(balanced.horizon.map(|horizon| format!("back to {horizon}")));
+        sentences.push(format!("Rows of the query {}: {}.", subject.join(", "), counts.join(", ")));
+    }
+    let changed: u64 = balanced.tallies.iter().map(|one| one.with_other_values).sum();
+    if changed > 0 {
+        sentences.push(format!(
+            "The source has other values than were recorded for {}. If a key now means another row, release it.",
+            counted(changed, "withheld row")
+        ));
+    }
+    sentences
+        .extend(balanced.not_checked.iter().map(|why| format!("Not checked in the query {}: {why}", balanced.query)));
+    sentences.join(" ")
+}
+
+/// Without `reach`, it looks as far back as the destination's rules say. `within` is its time limit.
+pub async fn balance(
+    pool: &Pool,
+    destination: &Destination,
+    reach: Option<Duration>,
+    within: Duration,
+) -> Result<BalancedRows, OperationError> {
+    let (id, version) = (destination.id, destination.version());
+    let mut in_force = records_in_force(pool, destination.tenant, id, None).await?;
+    in_force.retain(|record| record.send != SendRule::All);
+    if in_force.is_empty() {
+        return Err(OperationError::conflict(
+            "SendsAll",
+            Message::new("Under `send = \"all\"` no row is owed, so there is nothing to balance."),
+        ));
+    }
+    let reach = reach.or(version.rows.balance_seconds.map(Duration::from_secs)).unwrap_or(DEFAULT_REACH);
+    let read = async {
+        let (spool, mut queries) = (Spool::open(&std::env::temp_dir()).map_err(|error| error.to_string())?, Vec::new());
+        for record in &in_force {
+            let one = Balance { pool, spool: &spool, destination, record, reach };
+            queries.extend(Box::pin(one.run()).await.map_err(|error| error.to_string())?);
+        }
+        Ok(queries)
+    };
+    let late = |_| Err(format!("they were not read within {}", humantime::format_duration(within)));
+    let queries = match tokio::time::timeout(within, read).await.unwrap_or_else(late) {
+        Ok(queries) => queries,
+        Err(why) => {
+            if let Some(wait) = records::wait_of(pool, id).await? {
+                return Err(unanswered(pool, id, wait).await?);
+            }
+            let text = format!("The rows were not checked, because {why}.");
+            stored::record(pool, id, &version.query_digest, &text, true, &[]).await?;
+            return Err(OperationError::try_again("NotChecked", Message::new(text)));
+        }
+    };
+    let owed = owed::summary(pool, id).await?.owed;
+    let batches: Vec<_> = queries.iter().filter_map(|one| one.batch).collect();
+    let balanced =
+        BalancedRows { destination: id, queries, needs_person: owed.keys().any(|why| why.needs_person()), owed };
+    stored::record(pool, id, &version.query_digest, &balanced.counts_in_words(), false, &batches).await?;
+    Ok(balanced)
+}
+
+/// Sends or writes off the rows that balances have found and that no run would take. Returns how many those are.
+pub async fn decide_balanced(
+    pool: &Pool,
+    tenant: Uuid,
+    destination: Uuid,
+    sends: bool,
+    by: &str,
+    reason: &str,
+) -> Result<u64, OperationError> {
+    if let Some(wait) = records::wait_of(pool, destination).await? {
+        return Err(unanswered(pool, destination, wait).await?);
+    }
+    let mut all = 0;
+    for record in records_in_force(pool, tenant, destination, None).await? {
+        while let some @ 1.. = decisions::decide_balanced_rows(pool, record.id, sends, by, reason).await? {
+            all += u64::from(some.unsigned_abs());
+        }
+    }
+    Ok(all)
+}
+
+/// A worker's duty: it balances the destinations whose rules ask for that, one at a time.
+pub struct Balancer {
+    pub pool: Pool,
+    pub registry: Registry,
+    pub stop: CancellationToken,
+}
+
+impl Balancer {
+    pub async fn run_once(&self) -> Result<(), OperationError> {
+        let (mut ids, mut digests) = (Vec::new(), Vec::new());
+        for one in self.registry.bundles().iter().flat_map(|bundle| &bundle.destinations) {
+            if one.version().rows.balance_seconds.is_some() && one.version().rows.withholds() {
+                ids.push(one.id);
+                digests.push(one.version().query_digest.clone());
+            }
+        }
+        if !ids.is_empty()
+            && let Some(served) = stored::claim(&self.pool, &ids, &digests).await?.and_then(|id| self.registry.find(id))
+        {
+            self.stop
+                .run_until_cancelled(balance(&self.pool, &served.destination, None, DAILY_WITHIN))
+                .await
+                .transpose()?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,129 @@
+//! Finds the rows on which a builder fails, by building halves of the rows until single ones are left.
+//!
+//! So it works with every builder, also with one that stops at its first fault. The rows come from the spool, and the
+//! query runs only once.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::offer::BadRow;
+use super::stream::Filtering;
+use crate::destination::spooled_query::SpooledQuery;
+use crate::sandbox::call_error::CallError;
+
+/// A build may have this many new bad rows, or a tenth of its rows if that is more.
+const ALWAYS_ALLOWED: u64 = 10;
+const MOST_BAD_ROWS: u64 = 1000;
+/// The time for naming the bad rows of a build that fails anyway.
+const NAMING_WITHIN: Duration = Duration::from_secs(20);
+
+pub(super) struct Search<'a, B> {
+    pub filtering: &'a Filtering,
+    pub rows: &'a SpooledQuery,
+    /// Builds from these ranges of the rows.
+    pub build: B,
+}
+
+#[derive(Default)]
+struct Findings {
+    /// In the order of the rows.
+    bad: Vec<(u64, CallError)>,
+    has_good_rows: bool,
+    is_complete: bool,
+}
+
+impl<T, F: Future<Output = Result<T, CallError>>, B: Fn(VecDeque<Range<u64>>) -> F> Search<'_, B> {
+    /// `within` limits the search, and not the builds before and after it.
+    pub async fn build_within(&self, within: Duration) -> Result<T, CallError> {
+        let error = match (self.build)(all_but(&[])).await {
+            Err(error) if may_be_a_row(&error) && self.rows.fault().is_none() => error,
+            other => return other,
+        };
+        let Ok(count @ 1..) = self.rows.rows_at_least(u64::MAX).await else { return Err(error) };
+        let query = &self.filtering.query;
+        let (holds, known) = (query.rule.holds_bad_rows, query.taker.known_bad_rows());
+        let most = (known + (count / 10).max(ALWAYS_ALLOWED)).min(MOST_BAD_ROWS);
+        let found =
+            self.bisect(count, most, Instant::now() + if holds { within } else { within.min(NAMING_WITHIN) }).await?;
+        let rest = if holds && found.is_complete && !found.bad.is_empty() {
+            Some((self.build)(all_but(&found.bad)).await)
+        } else {
+            None
+        };
+        // If many rows are bad and none is good, the fault is likelier in the builder or its settings.
+        let are_at_fault = found.has_good_rows || count <= known + ALWAYS_ALLOWED;
+        let are_left_out = matches!(rest, Some(Ok(_))) && are_at_fault;
+        // Named rows count as known next time, so a build that holds rows names no more than its share.
+        if are_at_fault && (found.is_complete || !holds) {
+            let named = self.named(&found.bad).await?;
+            query.taker.note_bad_rows(&named, are_left_out).await.map_err(CallError::host)?;
+        }
+        match rest {
+            Some(Ok(built)) if are_left_out => {
+                found.bad.iter().rev().for_each(|(row, _)| self.filtering.progress().leave_out(*row));
+                Ok(built)
+            }
+            Some(Err(other)) if !may_be_a_row(&other) => Err(other),
+            _ if holds && !found.is_complete => {
+                Err(error.about(&format!("no row is held, because more than {most} of {count} are bad, or finding them took too long; the first fault")))
+            }
+            _ => Err(error),
+        }
+    }
+
+    async fn bisect(&self, count: u64, most: u64, until: Instant) -> Result<Findings, CallError> {
+        let (mut found, mut suspects) = (Findings::default(), vec![count / 2..count, 0..count / 2]);
+        while let Some(range) = suspects.pop() {
+            let Range { start, end } = range;
+            if start == end {
+                continue;
+            }
+            if Instant::now() > until {
+                return Ok(found);
+            }
+            match (self.build)(VecDeque::from([range])).await {
+                Ok(_) => found.has_good_rows = true,
+                Err(error) if !may_be_a_row(&error) => return Err(error),
+                Err(_) if end - start > 1 => suspects.extend([start.midpoint(end)..end, start..start.midpoint(end)]),
+                Err(_) if found.bad.len() as u64 == most => return Ok(found),
+                Err(error) => found.bad.push((start, error)),
+            }
+        }
+        Ok(Findings { is_complete: true, ..found })
+    }
+
+    async fn named(&self, bad: &[(u64, CallError)]) -> Result<Vec<BadRow>, CallError> {
+        let (layout, mut named) = (self.filtering.layout.get().cloned().unwrap_or_default(), Vec::new());
+        for (row, error) in bad {
+            let batch = self
+                .rows
+                .batch(*row..row + 1, layout.columns)
+                .await
+                .map_err(|error| CallError::host(error.to_string()))?;
+            let words = layout.key.iter().map(|at| batch.text_at(*at));
+            let cause = if let CallError::Failed { text, .. } = error { text.clone() } else { error.to_string() };
+            named.push(BadRow {
+                key: self.filtering.query.secret.key(words.clone()),
+                words: words.map(|word| word.replace('\0', "")).collect(),
+                cause: cause.replace('\0', ""),
+            });
+        }
+        Ok(named)
+    }
+}
+
+const fn may_be_a_row(error: &CallError) -> bool {
+    matches!(error, CallError::Failed { .. } | CallError::Trapped { .. })
+}
+
+fn all_but(bad: &[(u64, CallError)]) -> VecDeque<Range<u64>> {
+    let rows = || bad.iter().map(|(row, _)| *row);
+    std::iter::once(0)
+        .chain(rows().map(|row| row + 1))
+        .zip(rows().chain([u64::MAX]))
+        .map(|(start, end)| start..end)
+        .collect()
+}

@@ -1,0 +1,147 @@
+//! What the filter offers to the record of rows.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use uuid::Uuid;
+use waybill_rules::rows::KeyedQuery;
+use waybill_source::{Batch, Column, Origin, RowSecret, key_columns};
+
+/// Decides which rows leave. An error says why the build cannot go on.
+pub trait RowTaker: Send + Sync {
+    /// Learns where the rows come from, and the types of their key, before it is offered any.
+    fn open<'a>(&'a self, _origin: &'a Origin, _key_type: &'a str) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Returns the positions of the rows that leave, in any order.
+    fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>>;
+
+    /// How many owed rows an earlier build has failed on.
+    fn known_bad_rows(&self) -> u64 {
+        0
+    }
+
+    /// Learns of the rows on which the builder fails, and whether the file leaves without them.
+    fn note_bad_rows<'a>(&'a self, _rows: &'a [BadRow], _are_left_out: bool) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+}
+
+/// What is needed to filter one query.
+pub struct FilteredQuery {
+    pub rule: KeyedQuery,
+    pub secret: RowSecret,
+    /// The value of `:delivered_until`.
+    pub delivered_until: String,
+    pub taker: Arc<dyn RowTaker>,
+}
+
+#[derive(Debug, serde::Serialize)]
+pub struct BadRow {
+    pub key: Uuid,
+    /// The values of its key.
+    pub words: Vec<String>,
+    /// What the builder says of a file with only this row.
+    pub cause: String,
+}
+
+/// Consecutive rows of a result.
+#[derive(Debug, Default)]
+pub struct RowOffer {
+    /// The position of the first row, from 0.
+    pub first: u32,
+    pub keys: Vec<Uuid>,
+    /// The digest of each row's values.
+    pub digests: Vec<i64>,
+    pub(super) batches: Vec<Batch>,
+    pub(super) layout: Layout,
+}
+
+/// One entry for each row, or none if the query names no amount.
+#[derive(Default)]
+pub struct Amounts<'a> {
+    /// `None` for a value that is no decimal number.
+    pub values: Vec<Option<&'a str>>,
+    pub currencies: Vec<&'a str>,
+}
+
+impl RowOffer {
+    /// Each row as its batch and the position of its first value.
+    pub(super) fn rows(&self) -> impl Iterator<Item = (&Batch, usize)> {
+        self.batches
+            .iter()
+            .flat_map(|batch| (0..batch.cells.len()).step_by(self.layout.columns).map(move |at| (batch, at)))
+    }
+
+    /// The values of each row's key.
+    pub fn words(&self) -> impl Iterator<Item = Vec<&str>> {
+        self.rows().map(|(batch, at)| self.layout.key.iter().map(|column| batch.text_at(at + column)).collect())
+    }
+
+    pub fn amounts(&self) -> Amounts<'_> {
+        let Some((amount, currency)) = self.layout.amount else { return Amounts::default() };
+        let (values, currencies) = self
+            .rows()
+            .map(|(batch, at)| {
+                let currency =
+                    currency.map_or(self.layout.currency.as_str(), |column| batch.text_at(at + column).trim());
+                let is_code = currency.len() <= 12 && !currency.contains(char::is_control);
+                (
+                    Some(batch.text_at(at + amount).trim()).filter(|text| is_decimal(text)),
+                    if is_code { currency } else { "?" },
+                )
+            })
+            .unzip();
+        Amounts { values, currencies }
+    }
+}
+
+fn is_decimal(text: &str) -> bool {
+    let digits = text.strip_prefix('-').unwrap_or(text);
+    digits.splitn(2, '.').all(|part| (1..100).contains(&part.len()) && part.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+/// Where a row has its key and its amount.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Layout {
+    pub columns: usize,
+    pub key: Vec<usize>,
+    amount: Option<(usize, Option<usize>)>,
+    currency: String,
+}
+
+impl Layout {
+    pub fn of(rule: &KeyedQuery, columns: &[Column]) -> Result<Self, String> {
+        let key = key_columns(&rule.row_key, columns).map_err(|fault| fault.to_string())?;
+        Ok(Self {
+            columns: columns.len(),
+            key: key.into_iter().map(|(at, _)| at).collect(),
+            amount: amount_columns(rule, columns)?,
+            currency: rule.currency.clone().unwrap_or_default(),
+        })
+    }
+}
+
+/// The position of the amount, and that of its currency if that is a column.
+pub fn amount_columns(rule: &KeyedQuery, columns: &[Column]) -> Result<Option<(usize, Option<usize>)>, String> {
+    let Some(name) = &rule.amount else { return Ok(None) };
+    let find = |name: &str| columns.iter().enumerate().find(|(_, column)| column.name == name);
+    let (amount, column) =
+        find(name).ok_or_else(|| format!("its `amount` names the column {name:?}, which it does not return"))?;
+    if !["integer", "text"].contains(&column.of.as_str()) {
+        return Err(format!(
+            "its `amount` column {name:?} has the type {}, which has no exact sum; cast it to a decimal type",
+            column.of
+        ));
+    }
+    let currency = rule.currency.as_deref().and_then(find).map(|(at, _)| at);
+    match &rule.currency {
+        Some(code)
+            if currency.is_none() && !(code.len() == 3 && code.bytes().all(|byte| byte.is_ascii_uppercase())) =>
+        {
+            Err(format!("its `currency` {code:?} is neither one of its columns nor a code such as \"EUR\""))
+        }
+        _ => Ok(Some((amount, currency))),
+    }
+}

@@ -1,0 +1,212 @@
+//! A balance runs a query twice in one snapshot: as the next job would, and back to a horizon. A row that only the second
+//! run returns, and that no file has, would never leave by itself.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tokio::sync::Mutex;
+use waybill_plugin::{Destination, FilteredQuery, RowFilter, RowOffer, RowTaker};
+use waybill_rules::rows::DELIVERED_UNTIL;
+use waybill_rules::schedule::PERIOD;
+use waybill_rules::zone::Zone;
+use waybill_source::{Origin, RowSecret};
+use waybill_spool::Spool;
+use waybill_store::rows::Opening;
+use waybill_store::rows::balance::{self, RowTally};
+use waybill_store::rows::records::Record;
+use waybill_store::{Pool, StoreError, Timestamp};
+use waybill_telemetry::log::error_chain;
+
+use crate::asked::asked;
+use crate::notes::lag_in_words;
+use crate::skip::SkipError;
+use crate::taken::{RowsError, open, wait_after};
+
+const MOST_SCOPES: usize = 100;
+
+/// The balance of one query with one set of parameters.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct BalancedQuery {
+    pub query: String,
+    pub scope: BTreeMap<String, String>,
+    /// The value that `:delivered_until` was moved back to. Null if the query does not use it.
+    pub horizon: Option<Timestamp>,
+    pub tallies: Vec<RowTally>,
+    /// Sentences about what the balance cannot tell.
+    pub not_checked: Vec<String>,
+    /// `None` if the query was not run.
+    #[serde(skip)]
+    pub batch: Option<i64>,
+}
+
+pub struct Balance<'a> {
+    pub pool: &'a Pool,
+    pub spool: &'a Spool,
+    pub destination: &'a Destination,
+    pub record: &'a Record,
+    /// How far it looks back.
+    pub reach: Duration,
+}
+
+impl Balance<'_> {
+    /// Balances the query with each set of parameters with which it has lately been delivered.
+    pub async fn run(&self) -> Result<Vec<BalancedQuery>, SkipError> {
+        let query = &self.record.query;
+        let used = self.destination.version().query_parameters.get(query).ok_or(RowsError::OtherRules)?;
+        let unchecked = |why: &str| BalancedQuery {
+            query: query.clone(),
+            not_checked: vec![why.to_owned()],
+            ..BalancedQuery::default()
+        };
+        let [start, _] = PERIOD;
+        if used.iter().any(|name| name == start) {
+            return Ok(vec![unchecked(
+                "It uses :period_start, so it cannot reach back. Use :delivered_until in its place.",
+            )]);
+        }
+        let (mut seen, mut balanced) = (BTreeSet::new(), Vec::new());
+        for scope in balance::last_scopes(self.pool, self.record.id, self.reach).await?.iter().chain([&Value::Null]) {
+            let value = |name: &String| {
+                scope.get(name).map(|one| (name.clone(), one.as_str().map_or_else(|| one.to_string(), str::to_owned)))
+            };
+            let own = used.iter().filter(|name| *name != DELIVERED_UNTIL).map(value).collect::<Option<_>>();
+            let Some(own) = own.filter(|_| seen.insert(asked(used, scope).scope)) else { continue };
+            if balanced.len() == MOST_SCOPES {
+                balanced.push(unchecked(&format!("Only its latest {MOST_SCOPES} sets of parameters were balanced.")));
+                break;
+            }
+            balanced.push(self.with_scope(used, own).await?);
+        }
+        if balanced.is_empty() {
+            balanced.push(unchecked("No delivered job has a value for each of its parameters."));
+        }
+        Ok(balanced)
+    }
+
+    async fn with_scope(&self, used: &[String], scope: BTreeMap<String, String>) -> Result<BalancedQuery, SkipError> {
+        let asked = asked(used, &scope.clone().into_iter().collect());
+        let begun = balance::begin(self.pool, self.record.id, &asked, self.reach).await?.ok_or(RowsError::Waits)?;
+        let horizon = used.iter().any(|name| name == DELIVERED_UNTIL).then_some(begun.horizon);
+        let mut balanced = BalancedQuery {
+            query: self.record.query.clone(),
+            scope,
+            horizon,
+            batch: Some(begun.batch),
+            ..BalancedQuery::default()
+        };
+        let snapshot = self.destination.in_one_snapshot(self.spool);
+        self.pass(&snapshot, begun.batch, begun.delivered_until, true, &mut balanced).await?;
+        if horizon.is_some_and(|horizon| horizon < begun.delivered_until) {
+            self.pass(&snapshot, begun.batch, begun.horizon, false, &mut balanced).await?;
+        }
+        if balanced.not_checked.is_empty() {
+            balance::finish(self.pool, begun.batch).await?;
+        }
+        if horizon.is_none() {
+            balanced.not_checked.push(
+                "It does not use :delivered_until, so nothing is known of rows that it no longer returns.".to_owned(),
+            );
+        } else if begun.stops_at_purge {
+            balanced
+                .not_checked
+                .push("It did not look further back, because a purge may have forgotten older rows.".to_owned());
+        }
+        Ok(balanced)
+    }
+
+    /// Runs the query once, and replaces the counts in `balanced`.
+    async fn pass(
+        &self,
+        snapshot: &Destination,
+        batch: i64,
+        since: Timestamp,
+        is_ordinary: bool,
+        balanced: &mut BalancedQuery,
+    ) -> Result<(), SkipError> {
+        let Record { query: name, row_key, secret, .. } = self.record;
+        let rule = snapshot.version().rows.queries.get(name).filter(|rule| rule.row_key == *row_key);
+        let counter = Arc::new(Counter {
+            pool: self.pool.clone(),
+            batch,
+            is_ordinary,
+            tallies: Mutex::default(),
+            origin: OnceLock::new(),
+        });
+        let query = FilteredQuery {
+            rule: rule.ok_or(RowsError::OtherRules)?.clone(),
+            secret: RowSecret::new(&secret.0),
+            delivered_until: Zone::default().rfc_3339(since.0),
+            taker: Arc::<Counter>::clone(&counter),
+        };
+        let filter = RowFilter::new(BTreeMap::from([(name.clone(), query)]), self.spool.clone());
+        let (filtered, parameters) = (filter.apply(snapshot), Vec::from_iter(balanced.scope.clone()));
+        let opened = filtered.open_query(name, &parameters).await;
+        balanced.not_checked = counter.origin.get().and_then(|(origin, _)| lag_in_words(origin)).into_iter().collect();
+        if matches!(counter.origin.get(), Some((_, Opening::Behind))) {
+            balanced.batch = None;
+            return Ok(());
+        }
+        let mut rows = opened?;
+        while !rows.next_batch().await?.cells.is_empty() {}
+        balanced.tallies = balance::add_up(self.pool, &counter.tallies.lock().await).await?;
+        if filter.progress(name).is_cut_short() {
+            balanced.not_checked.push("Its LIMIT cut the result short. Use max_rows in its place.".to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// Compares the rows that it is offered with the record, and passes none on.
+struct Counter {
+    pool: Pool,
+    batch: i64,
+    is_ordinary: bool,
+    tallies: Mutex<Vec<RowTally>>,
+    origin: OnceLock<(Origin, Opening)>,
+}
+
+impl Counter {
+    async fn count(&self, offer: &RowOffer) -> Result<(), StoreError> {
+        let amounts = offer.amounts();
+        let chunk = balance::compare(
+            &self.pool,
+            self.batch,
+            self.is_ordinary,
+            &offer.keys,
+            &offer.digests,
+            &amounts.values,
+            &amounts.currencies,
+        )
+        .await?;
+        self.tallies.lock().await.extend(chunk.tallies);
+        if chunk.found_places.is_empty() {
+            return Ok(());
+        }
+        let (places, mut names) = (chunk.found_places.into_iter().collect::<HashSet<_>>(), BTreeMap::new());
+        for ((key, words), place) in offer.keys.iter().zip(offer.words()).zip(1..) {
+            if places.contains(&place) && !words.iter().any(|word| word.contains('\0')) {
+                names.insert(*key, words);
+            }
+        }
+        balance::name_debts(&self.pool, self.batch, &names).await
+    }
+}
+
+impl RowTaker for Counter {
+    fn open<'a>(&'a self, origin: &'a Origin, key_type: &'a str) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let opening = open(&self.pool, self.batch, origin, key_type).await?;
+            self.origin.get_or_init(|| (origin.clone(), opening));
+            wait_after(opening).map_or(Ok(()), |wait| Err(wait.to_string()))
+        })
+    }
+
+    fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>> {
+        Box::pin(async move { self.count(offer).await.map(|()| Vec::new()).map_err(|error| error_chain(&error)) })
+    }
+}

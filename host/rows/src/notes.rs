@@ -1,0 +1,43 @@
+//! What a build has noticed about its sources, for the doctor.
+
+use std::collections::BTreeMap;
+
+use time::{Duration, OffsetDateTime};
+use waybill_plugin::{RowFilter, SeenSources};
+use waybill_source::Origin;
+use waybill_store::Timestamp;
+
+/// A replica that lags less than this is at its ordinary work.
+const ORDINARY_LAG: Duration = Duration::minutes(1);
+/// A longer lag needs a person.
+const LONGEST_LAG: Duration = Duration::hours(1);
+
+/// The sentences for each check of the doctor that has any.
+pub fn source_notes(seen: &SeenSources, filter: Option<&RowFilter>) -> BTreeMap<&'static str, String> {
+    let mut notes = BTreeMap::<_, Vec<_>>::new();
+    for (query, origin) in &seen.origins {
+        let mut note = |check, text: &str| notes.entry(check).or_default().push(format!("The query {query}: {text}"));
+        for doubt in &origin.doubts {
+            note("source_in_doubt", doubt);
+        }
+        let lag = origin.now - origin.complete_until();
+        if let Some(words) = lag_in_words(origin).filter(|_| seen.lacks_period || lag > ORDINARY_LAG) {
+            note(if lag > LONGEST_LAG { "source_behind" } else { "source_in_doubt" }, &words);
+        }
+        if filter.is_some_and(|filter| filter.withholds(query) && filter.progress(query).is_cut_short()) {
+            note("rows_limited", "It returned as many rows as its LIMIT allows, so others may never be selected.");
+        }
+    }
+    notes.into_iter().map(|(check, sentences)| (check, sentences.join(" "))).collect()
+}
+
+/// `None` unless the source is known to lag.
+pub fn lag_in_words(origin: &Origin) -> Option<String> {
+    origin.replayed_until.map(|until| {
+        if until == OffsetDateTime::UNIX_EPOCH {
+            "It reads a replica that is stopped or not connected, and lacks newer rows.".to_owned()
+        } else {
+            format!("It reads a replica that has the changes only up to {}.", Timestamp(until))
+        }
+    })
+}

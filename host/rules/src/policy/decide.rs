@@ -1,0 +1,171 @@
+//! Everything that a queued job waits for, and the decision that follows from that.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+use time::OffsetDateTime;
+
+use super::conditions::Conditions;
+use super::evaluate::{self, Decision, PolicyInput, Rejection};
+use super::name_wait::NameWait;
+use super::rules::Rate;
+use super::wait::{EndedBy, WaitReason};
+use crate::file_set::{FileSet, Turn};
+use crate::job::status::Status;
+use crate::zone::Zone;
+
+/// What a worker finds out by trying to claim a job, and so does not read beforehand.
+#[derive(Debug, Clone, Copy, Default, Deserialize)]
+#[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct ClaimObstacles {
+    pub is_held: bool,
+    pub rate: Option<ExhaustedRate>,
+    /// The limit of sessions, if all are in use.
+    pub sessions: Option<u32>,
+    /// Present if the job was scheduled with another query than the one in force.
+    pub own_query_is_served: Option<bool>,
+    pub has_only_other_bundles: bool,
+    /// A standing order may replace the failed job that this one waits for.
+    pub ahead_awaits_standing_order: bool,
+    pub broker_is_away: bool,
+}
+
+#[derive(Debug, Clone, Copy, Deserialize)]
+pub struct ExhaustedRate {
+    rate: Rate,
+    #[serde(with = "time::serde::rfc3339")]
+    has_room_at: OffsetDateTime,
+}
+
+/// Policy's whole decision about a queued job.
+pub fn decide(facts: &PolicyInput<'_>, conditions: &Conditions) -> Decision {
+    if let Some(sentence) = conditions.too_late() {
+        let waited = conditions.name_wait.as_ref().map(|wait| format!(" It was waiting for the name {:?}.", wait.name));
+        return Decision::Reject(Rejection { code: "too_late", sentence: sentence + &waited.unwrap_or_default() });
+    }
+    if let Some(rejection) = evaluate::rejection_of_terms(facts).or_else(|| rejection_of_file(conditions)) {
+        return Decision::Reject(rejection);
+    }
+    let mut decision = evaluate::first_deferral(facts, &waits(facts, conditions, &ClaimObstacles::default()));
+    if let (Decision::Later { after, .. }, Some(latest)) = (&mut decision, conditions.not_after) {
+        *after = (*after).min((latest - conditions.now).unsigned_abs() + Duration::from_secs(1));
+    }
+    decision
+}
+
+/// All that a queued job waits for, besides a free host. What people should hear of first comes first.
+pub fn waits(facts: &PolicyInput<'_>, conditions: &Conditions, obstacles: &ClaimObstacles) -> Vec<WaitReason> {
+    // Nobody can end another wait of a held job.
+    if obstacles.is_held {
+        return vec![WaitReason::Held];
+    }
+    let (now, rules) = (conditions.now, facts.destination.as_ref().map(|destination| destination.rules));
+    let mut waits = evaluate::lasting_waits(facts);
+    waits.extend(of_job(conditions, obstacles));
+    // An outage whose next try is due must not hide a limit that lasts longer.
+    let mut outage = evaluate::outage(facts);
+    if conditions.is_asked_to_wait
+        && let [WaitReason::Unreachable { left }] = outage[..]
+        && !left.is_zero()
+    {
+        outage = vec![WaitReason::AskedToWait { left }];
+    }
+    waits.extend(outage.extract_if(.., |wait| *wait != WaitReason::Unreachable { left: std::time::Duration::ZERO }));
+    let name_wait = conditions.name_wait.as_ref();
+    waits.extend(
+        name_wait
+            .and_then(|wait| Some(WaitReason::NameTaken { sentence: wait.sentence()?, check_in: wait.check_in(now) })),
+    );
+    for mut wait in evaluate::limits(facts) {
+        if let (WaitReason::WindowClosed { left }, Some(zone)) =
+            (&mut wait, rules.and_then(|rules| rules.time_zone.as_ref()))
+        {
+            *left = in_real_time(zone, now, *left);
+        }
+        waits.push(wait);
+    }
+    waits.extend(obstacles.rate.map(|ExhaustedRate { rate, has_room_at }| WaitReason::Rate {
+        rate,
+        left: (has_room_at - now).try_into().unwrap_or_default(),
+        is_of_endpoint: rules.is_none_or(|rules| rules.rate != Some(rate)),
+    }));
+    waits.extend(outage);
+    waits.extend(obstacles.sessions.map(|most| WaitReason::Sessions { most }));
+    waits.extend(obstacles.broker_is_away.then_some(WaitReason::BrokerAway));
+    waits
+}
+
+fn of_job(conditions: &Conditions, obstacles: &ClaimObstacles) -> impl Iterator<Item = WaitReason> {
+    let behind = |status| EndedBy::behind(status, obstacles.ahead_awaits_standing_order);
+    let in_set = match conditions.set.as_ref().map(FileSet::turn) {
+        Some(Turn::After(file)) => Some(WaitReason::InSet {
+            file: file.kept.name.clone(),
+            why: conditions.name_wait.as_ref().and_then(NameWait::sentence),
+            ended_by: if file.status == Status::Queued && file.kept.awaits_approval {
+                EndedBy::Person
+            } else {
+                behind(file.status)
+            },
+        }),
+        Some(Turn::Now | Turn::Never(_)) | None => None,
+    };
+    let records_rows = !conditions.keyed.queries.is_empty() && conditions.fixed_file().is_none();
+    let order = conditions.order.as_ref();
+    [
+        conditions.keyed.waits.map(WaitReason::Rows),
+        conditions
+            .unapproved()
+            .filter(|small| !small.skip)
+            .map(|small| WaitReason::SmallExport { why: small.why.clone() }),
+        conditions.file_to_approve().map(|kept| WaitReason::Approval { sentence: kept.approval_sentence() }),
+        in_set,
+        obstacles.own_query_is_served.map(|is_served| WaitReason::QueryChanged { is_served }),
+        order
+            .and_then(|order| order.ahead.clone())
+            .map(|ahead| WaitReason::InOrder { ended_by: behind(ahead.status), ahead }),
+        order.filter(|order| order.serial_held).map(|_| WaitReason::SerialHeld),
+        (records_rows && obstacles.has_only_other_bundles).then_some(WaitReason::OtherBundle),
+    ]
+    .into_iter()
+    .flatten()
+}
+
+fn rejection_of_file(conditions: &Conditions) -> Option<Rejection> {
+    // What a person says about the record of rows may change each of these.
+    if conditions.keyed.waits.is_some() {
+        return None;
+    }
+    if let Some(obstacle) = conditions.keyed.obstacle {
+        return Some(Rejection { code: "rows_moved_on", sentence: obstacle.sentence().to_owned() });
+    }
+    if let Some(small) = conditions.unapproved() {
+        let sentence = format!("{} The contract wants no file then.", small.why);
+        return small.skip.then_some(Rejection { code: "nothing_to_send", sentence });
+    }
+    match conditions.set.as_ref()?.turn() {
+        Turn::Never(sentence) => Some(Rejection { code: "set_incomplete", sentence }),
+        Turn::Now | Turn::After(_) => None,
+    }
+}
+
+/// A wait by the wall clock is an hour shorter when summer time begins in it, and an hour longer when it ends.
+fn in_real_time(zone: &Zone, now: OffsetDateTime, wall: Duration) -> Duration {
+    let local = zone.at(now);
+    let then = local.datetime().checked_add(wall).and_then(|then| then.to_zoned_datetime(local.time_zone().clone()));
+    then.ok().and_then(|then| local.duration_until(&then).try_into().ok()).unwrap_or(wall)
+}
+
+#[cfg(test)]
+mod tests {
+    use time::macros::datetime;
+
+    use super::*;
+
+    #[test]
+    fn a_window_opens_by_the_wall_clock() {
+        let berlin = Zone::try_from("Europe/Berlin".to_owned()).unwrap();
+        let six_hours = |now| in_real_time(&berlin, now, Duration::from_hours(6)).as_secs() / 3600;
+        assert_eq!([datetime!(2026-03-28 23:00 UTC), datetime!(2026-10-24 22:00 UTC)].map(six_hours), [5, 7]);
+    }
+}

@@ -1,0 +1,217 @@
+//! Why a queued job waits, for how long, and who can end the wait.
+//!
+//! The worker, the explanation, the lists and the doctor all read [`WaitReason`]. No match on it has a default, so the compiler
+//! names every reader that a new reason needs.
+
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::name_wait::{JobAhead, NEXT_IN_LINE, UNTIL_WOKEN};
+use super::rules::Rate;
+use crate::job::status::Status;
+use crate::rows::RowsWait;
+
+/// How often a job asks again whether a person has repaired its destination.
+const MENDED: Duration = Duration::from_mins(5);
+/// How often a job asks again whether another job or host has made way.
+const SOON: Duration = Duration::from_secs(15);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum WaitReason {
+    /// The database was restored or failed over.
+    Held,
+    StartTime {
+        left: Duration,
+    },
+    DestinationUnknown,
+    Disabled,
+    NotServed,
+    NeedsAttention {
+        why: String,
+    },
+    Rows(RowsWait),
+    SmallExport {
+        why: String,
+    },
+    Approval {
+        sentence: String,
+    },
+    /// An earlier file of its set is not delivered. `why` says what that file waits for.
+    InSet {
+        file: String,
+        why: Option<String>,
+        ended_by: EndedBy,
+    },
+    /// `is_served` says that a running host still has the job's own query.
+    QueryChanged {
+        is_served: bool,
+    },
+    /// Its rows are recorded, and no running host has the bundle that is in force.
+    OtherBundle,
+    InOrder {
+        ahead: JobAhead,
+        ended_by: EndedBy,
+    },
+    SerialHeld,
+    Unreachable {
+        left: Duration,
+    },
+    /// The server has sent `Retry-After`.
+    AskedToWait {
+        left: Duration,
+    },
+    Probing,
+    /// Without `check_in`, it is time to ask the partner's server again.
+    NameTaken {
+        sentence: String,
+        check_in: Option<Duration>,
+    },
+    WindowClosed {
+        left: Duration,
+    },
+    Rate {
+        rate: Rate,
+        left: Duration,
+        is_of_endpoint: bool,
+    },
+    Sessions {
+        most: u32,
+    },
+    BrokerAway,
+}
+
+/// Who can end a wait.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum EndedBy {
+    #[default]
+    Waybill,
+    Person,
+    Partner,
+}
+
+impl EndedBy {
+    /// Who ends the wait behind a job in this state.
+    pub(super) fn behind(status: Status, awaits_standing_order: bool) -> Self {
+        match status {
+            Status::Queued | Status::Running | Status::Delivering | Status::Completed => Self::Waybill,
+            Status::Failed if awaits_standing_order => Self::Waybill,
+            Status::OutcomeUnknown => Self::Partner,
+            Status::Failed | Status::Canceled | Status::Rejected | Status::Stopped => Self::Person,
+        }
+    }
+}
+
+impl WaitReason {
+    pub const fn code(&self) -> &'static str {
+        self.terms().0
+    }
+
+    pub const fn ended_by(&self) -> EndedBy {
+        self.terms().1
+    }
+
+    /// How long the wait lasts at least, if a clock decides that.
+    pub const fn left(&self) -> Option<Duration> {
+        match self.terms().2 {
+            NextTry::AtItsEnd(left) => Some(left),
+            NextTry::After(_) | NextTry::Now => None,
+        }
+    }
+
+    /// When a worker judges the job again, unless it is woken. `None` lets the worker find out now whether the wait is over.
+    pub(super) const fn delay(&self) -> Option<Duration> {
+        match self.terms().2 {
+            NextTry::AtItsEnd(delay) | NextTry::After(delay) => Some(delay),
+            NextTry::Now => None,
+        }
+    }
+
+    /// True if a person must be called. Whoever disabled a destination has decided that its jobs wait, and a host with another
+    /// bundle or without its broker may still take the job.
+    pub fn needs_a_person(&self) -> bool {
+        self.ended_by() == EndedBy::Person && ![Self::Disabled, Self::OtherBundle, Self::BrokerAway].contains(self)
+    }
+
+    const fn terms(&self) -> (&'static str, EndedBy, NextTry) {
+        use EndedBy::{Partner, Person, Waybill};
+        use NextTry::{After, AtItsEnd, Now};
+        match self {
+            Self::Held => ("held", Person, After(UNTIL_WOKEN)),
+            Self::StartTime { left } => ("not_before", Waybill, AtItsEnd(*left)),
+            Self::DestinationUnknown => ("destination_unknown", Person, After(MENDED)),
+            Self::Disabled => ("destination_disabled", Person, After(MENDED)),
+            Self::NotServed => ("destination_not_served", Person, After(MENDED)),
+            Self::NeedsAttention { .. } => ("needs_attention", Person, After(MENDED)),
+            Self::Rows(_) => ("rows_held", Person, After(NEXT_IN_LINE)),
+            Self::SmallExport { .. } => ("small_export", Person, After(UNTIL_WOKEN)),
+            Self::Approval { .. } => ("approval", Person, After(UNTIL_WOKEN)),
+            Self::InSet { ended_by, .. } => ("in_set", *ended_by, After(UNTIL_WOKEN)),
+            Self::QueryChanged { is_served } => {
+                ("query_changed", if *is_served { Waybill } else { Person }, After(SOON))
+            }
+            Self::OtherBundle => ("other_bundle", Person, After(SOON)),
+            Self::InOrder { ahead, ended_by } => ("in_order", *ended_by, After(ahead.delay())),
+            Self::SerialHeld => ("serial_held", Person, After(NEXT_IN_LINE)),
+            Self::Unreachable { left } => ("paused", Partner, if left.is_zero() { Now } else { AtItsEnd(*left) }),
+            Self::AskedToWait { left } => ("asked_to_wait", Partner, AtItsEnd(*left)),
+            Self::Probing => ("probing", Partner, After(SOON)),
+            Self::NameTaken { check_in: Some(delay), .. } => ("name_taken", Partner, After(*delay)),
+            Self::NameTaken { check_in: None, .. } => ("name_taken", Partner, Now),
+            Self::WindowClosed { left } => ("window_closed", Waybill, AtItsEnd(*left)),
+            Self::Rate { left, .. } => ("rate_limited", Waybill, AtItsEnd(*left)),
+            Self::Sessions { .. } => ("sessions_limited", Waybill, After(SOON)),
+            Self::BrokerAway => ("broker_away", Person, After(SOON)),
+        }
+    }
+
+    /// `name` is that of the job's destination.
+    pub fn sentence(&self, name: &str) -> String {
+        match self {
+            Self::Held => "It is held back after a restore or failover.".to_owned(),
+            Self::StartTime { .. } => "The job is scheduled for later.".to_owned(),
+            Self::DestinationUnknown => "No host has loaded a bundle with this destination yet.".to_owned(),
+            Self::Disabled => format!("The destination {name} is disabled by its operator."),
+            Self::NotServed => format!("This host does not serve the destination {name}."),
+            Self::NeedsAttention { why } => format!("The destination {name} needs attention: {why}"),
+            Self::Rows(wait) => wait.sentence().to_owned(),
+            Self::SmallExport { why } => format!("{why} It waits for a person to approve or cancel it."),
+            Self::Approval { sentence } | Self::NameTaken { sentence, .. } => sentence.clone(),
+            Self::InSet { file, why: None, .. } => format!("It waits until {file} is delivered."),
+            Self::InSet { file, why: Some(why), .. } => format!("It waits until {file} is delivered. {why}"),
+            Self::QueryChanged { is_served } => {
+                let wait = if *is_served {
+                    "It waits for a host that still has that query"
+                } else {
+                    "No running host has that query, so it waits until that bundle is back, or a person approves the current query"
+                };
+                format!("It was scheduled with another query than the one that is in force now. {wait}.")
+            }
+            Self::OtherBundle => format!("No running host has the bundle of {name} that is in force. A host that would record its rows differently leaves the job alone."),
+            Self::InOrder { ahead: JobAhead { job, delivery_key, status }, .. } => {
+                format!("It waits for the job before it, {job} (key {delivery_key}), which is {status}.")
+            }
+            Self::SerialHeld => "The database was restored, so serial numbers wait until a person states the last one: `waybill destination serial --help`.".to_owned(),
+            Self::Unreachable { .. } => format!("The partner of the destination {name}, or the database of one of its queries, could not be reached recently."),
+            Self::AskedToWait { .. } => format!("The server of {name} has asked us to wait. A `rate` for the destination can keep its jobs below that server's limit."),
+            Self::Probing => format!("Another job is testing whether the destination {name} works again."),
+            Self::WindowClosed { .. } => format!("The delivery window of the destination {name} is closed."),
+            Self::Rate { rate: Rate { jobs, seconds }, is_of_endpoint: false, .. } => {
+                format!("The destination {name} accepts at most {jobs} jobs in {seconds} seconds.")
+            }
+            Self::Rate { rate: Rate { jobs, seconds }, is_of_endpoint: true, .. } => {
+                format!("The server of {name} accepts at most {jobs} jobs in {seconds} seconds (`endpoint_rate`).")
+            }
+            Self::Sessions { most } => format!("All sessions with the server of {name} are in use. The limit is {most}."),
+            Self::BrokerAway => "It is waiting for the broker, which no host can reach; see `waybill doctor`.".to_owned(),
+        }
+    }
+}
+
+enum NextTry {
+    AtItsEnd(Duration),
+    After(Duration),
+    Now,
+}

@@ -1,0 +1,79 @@
+//! Asks PostgreSQL which database it is, how far a standby has come, and whether times may be compared in a wrong zone.
+
+use tokio_postgres::types::Type;
+use tokio_postgres::{Client, Column, Error, SimpleQueryMessage};
+
+use crate::origin::{Origin, time_of};
+use crate::query::{BoundQuery, is_in_word, is_time};
+
+const SERVER: &str =
+    "SELECT current_database(), (extract(epoch FROM clock_timestamp()) * 1e6)::bigint, pg_is_in_recovery()";
+/// Every login sees whether a receiver runs. Only some see whether it is connected, and what the primary has written.
+const STANDBY: &str = "SELECT (extract(epoch FROM pg_last_xact_replay_timestamp()) * 1e6)::bigint, \
+    (SELECT CASE WHEN pg_last_wal_replay_lsn() < greatest(pg_last_wal_receive_lsn(), latest_end_lsn) THEN 'behind' \
+                 ELSE coalesce(status, 'hidden') END FROM pg_stat_wal_receiver)";
+/// Preparing the query has locked its tables.
+const WITHOUT_ZONE: &str = "SELECT string_agg(DISTINCT attname, ' '), current_setting('timezone') FROM pg_locks JOIN pg_attribute ON attrelid = relation \
+    WHERE pid = pg_backend_pid() AND atttypid = 'timestamp'::regtype \
+      AND (SELECT NOT ARRAY[setting, reset_val] <@ '{UTC,Etc/UTC,GMT}' FROM pg_settings WHERE name = 'TimeZone')";
+
+pub(super) async fn read(client: &Client) -> Result<Origin, Error> {
+    // A standby has the system identifier of its primary.
+    let [database, now, is_standby, system] =
+        match first_row(client, &format!("{SERVER}, system_identifier FROM pg_control_system()")).await {
+            Err(error) if error.as_db_error().is_some() => first_row(client, SERVER).await?,
+            other => other?,
+        };
+    let mut origin =
+        Origin::current(format!("the database {database} of the PostgreSQL cluster {system}"), time_of(&now));
+    if is_standby == "t" {
+        match first_row(client, STANDBY).await {
+            Ok([_, state]) if state == "streaming" => {}
+            Ok([_, state]) if state == "hidden" => origin.doubts.push(
+                "It reads a standby, and its login cannot see whether that has caught up, so rows may be missed. Run `GRANT pg_read_all_stats` for that login on the primary.".to_owned(),
+            ),
+            Ok([replayed, _]) => origin.replayed_until = Some(time_of(&replayed)),
+            Err(error) if error.as_db_error().is_some() => origin.doubts.push(
+                "It reads a standby that does not say how far it has come, so rows may be missed. Read from the primary, or give the query a margin that is longer than any lag.".to_owned(),
+            ),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(origin)
+}
+
+/// A warning if a prepared query seems to compare one of the host's times with a column that has no zone.
+pub(super) async fn doubt_about_zone(client: &Client, bound: &BoundQuery) -> Result<Option<String>, Error> {
+    let sql = bound.sql.to_lowercase();
+    if !bound.names.iter().any(|name| is_time(name)) || sql.contains("at time zone") {
+        return Ok(None);
+    }
+    let Ok([columns, zone]) = first_row(client, &format!("SAVEPOINT zones; {WITHOUT_ZONE}; RELEASE zones")).await
+    else {
+        return client.batch_execute("ROLLBACK TO zones; RELEASE zones").await.map(|()| None);
+    };
+    let compared: Vec<_> = sql.split(|one| !is_in_word(one)).skip_while(|word| *word != "where").collect();
+    Ok(columns.split_whitespace().find(|name| compared.contains(&name.to_lowercase().as_str())).map(|name| {
+        format!(
+            "Its column {name} has no time zone, and is compared as a time in {zone}. If it holds times of another zone, rows are missed. Name its zone in the query, as in `{name} AT TIME ZONE 'UTC'`."
+        )
+    }))
+}
+
+/// Types that spell each value alike have the same name here.
+pub(super) fn spelling(column: &Column) -> String {
+    match (column.type_(), column.type_modifier() - 4) {
+        (&Type::INT2 | &Type::INT4 | &Type::INT8, _) => "integer".to_owned(),
+        (&Type::VARCHAR | &Type::NAME, _) => "text".to_owned(),
+        (&Type::BPCHAR, length @ 0..) => format!("char({length})"),
+        (&Type::NUMERIC, digits @ 0..) => format!("numeric with {} decimals", digits & 0x7ff),
+        (other, _) => other.name().to_owned(),
+    }
+}
+
+/// A null is an empty text.
+async fn first_row<const N: usize>(client: &Client, sql: &str) -> Result<[String; N], Error> {
+    let answers = client.simple_query(sql).await?;
+    let row = answers.iter().find_map(|one| if let SimpleQueryMessage::Row(row) = one { Some(row) } else { None });
+    Ok(std::array::from_fn(|at| row.and_then(|row| row.try_get(at).ok()?).unwrap_or_default().to_owned()))
+}

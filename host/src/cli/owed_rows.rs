@@ -1,0 +1,74 @@
+//! `waybill row balance` and `waybill row owed`: what a destination owes.
+
+use std::time::Duration;
+
+use waybill_api::requests::fields::Words;
+use waybill_api::requests::owed_rows::{BalanceRows, DecideBalancedRows, ListOwedRows};
+use waybill_operations::row_words::{OWED_COLUMNS, owed_cells};
+
+use super::arguments::{By, Tenant, duration, words};
+use super::backend::Backend;
+use super::output::{Ended, Output, table};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Balance {
+    /// The destination's name or id.
+    destination: String,
+    /// How far to look back, such as 400d [default: the rule `balance`, or 90d].
+    #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "decision")]
+    back: Option<Duration>,
+    /// Let the rows that the last balance found, and that no run would take, go into the next file.
+    #[arg(long, group = "decision", requires = "reason")]
+    send: bool,
+    /// Write those rows off, so that they go into no file.
+    #[arg(long, group = "decision", requires = "reason")]
+    write_off: bool,
+    /// Why, for the record.
+    #[arg(long, value_name = "WORDS", value_parser = words, requires = "decision")]
+    reason: Option<String>,
+    #[command(flatten)]
+    tenant: Tenant,
+    #[command(flatten)]
+    by: By,
+}
+
+impl Balance {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let Self { destination, back, send, reason, tenant, by, .. } = self;
+        if let Some(reason) = reason {
+            return output.done(
+                &backend
+                    .ask(&tenant, Some(&by), DecideBalancedRows { destination, send, reason: Words(reason) })
+                    .await?,
+                "",
+            );
+        }
+        let back_seconds = back.map(|back| u32::try_from(back.as_secs()).unwrap_or(u32::MAX));
+        output.say("Reading the source…")?;
+        let balanced =
+            backend.ask(&tenant, by.name.is_some().then_some(&by), BalanceRows { destination, back_seconds }).await?;
+        output.answer(&balanced, || balanced.sentence.clone())?;
+        Ok(if balanced.about.needs_person { Ended::Refused } else { Ended::Done })
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Owed {
+    /// The destination's name or id.
+    destination: String,
+    #[command(flatten)]
+    tenant: Tenant,
+    #[command(flatten)]
+    by: By,
+}
+
+impl Owed {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let owed = backend.ask(&self.tenant, Some(&self.by), ListOwedRows { destination: self.destination }).await?;
+        output.answer(&owed, || match owed.about.rows.as_slice() {
+            [] => owed.sentence.clone(),
+            rows => format!("{}\n\n{}", owed.sentence, table(OWED_COLUMNS, rows.iter().map(owed_cells))),
+        })?;
+        Ok(Ended::Done)
+    }
+}

@@ -1,0 +1,164 @@
+//! The statements of a balance, which compares the record with what the source has now.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
+use uuid::Uuid;
+
+use super::owed::RowStanding;
+use super::take::AskedQuery;
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+use crate::database::timestamp::Timestamp;
+
+#[derive(Deserialize)]
+pub struct BegunBalance {
+    pub batch: i64,
+    /// What the next ordinary run would get.
+    pub delivered_until: Timestamp,
+    pub horizon: Timestamp,
+    pub stops_at_purge: bool,
+}
+
+/// The rows that stand alike and have one currency.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct RowTally {
+    pub standing: RowStanding,
+    pub currency: Option<String>,
+    pub rows: u64,
+    /// The exact sum of their amounts at the source, if the query names an amount.
+    pub sum: Option<String>,
+    /// Under `send = "once"`: how many have other values than when they left.
+    pub with_other_values: u64,
+}
+
+#[derive(Deserialize)]
+pub struct BalancedChunk {
+    pub tallies: Vec<RowTally>,
+    /// The rows that no file has, counted from 1.
+    pub found_places: Vec<usize>,
+}
+
+/// The scopes of the jobs that have delivered within this time, and that of the last one. The newest come first.
+pub async fn last_scopes(pool: &Pool, record: i32, within: Duration) -> Result<Vec<serde_json::Value>, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::last_scopes
+         SELECT job.scope FROM (
+             SELECT job_id, began_at, max(began_at) OVER () AS latest
+             FROM (SELECT DISTINCT scope_digest AS digest FROM row_batches WHERE record_id = $1) AS scopes, LATERAL (
+                 SELECT (batch).* FROM (SELECT batch FROM row_batches AS batch WHERE record_id = $1 AND scope_digest = digest AND kind = 'file'
+                                        ORDER BY id DESC OFFSET 0) AS earlier
+                 WHERE batch_has_arrived(batch) LIMIT 1) AS last) AS delivered
+         JOIN export_jobs AS job ON job.id = job_id
+         WHERE began_at >= least(latest, statement_timestamp() - make_interval(secs => $2)) ORDER BY began_at DESC",
+        record, within.as_secs_f64()
+    );
+    run!(pool, "last_scopes", query.fetch_all)
+}
+
+/// Adds up the tallies of several chunks. The database does that, because its decimals have no limit.
+pub async fn add_up(pool: &Pool, tallies: &[RowTally]) -> Result<Vec<RowTally>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::add_up_tallies
+           SELECT coalesce(jsonb_agg(total), '[]') AS "all!: Json<Vec<RowTally>>" FROM (
+               SELECT standing, currency, sum(rows) AS rows, sum(sum)::text AS sum, sum(with_other_values) AS with_other_values
+               FROM jsonb_to_recordset($1) AS one (standing text, currency text, rows bigint, sum numeric, with_other_values bigint)
+               GROUP BY standing, currency ORDER BY standing, currency) AS total"#,
+        Json(tallies) as _
+    );
+    Ok(run!(pool, "add_up_tallies", query.fetch_one)?.0)
+}
+
+/// `None` while the record waits for a person.
+pub async fn begin(
+    pool: &Pool,
+    record: i32,
+    asked: &AskedQuery,
+    reach: Duration,
+) -> Result<Option<BegunBalance>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::begin_balance
+           SELECT coalesce(begin_balance($1, $2, make_interval(secs => $3)), 'null') AS "answer!: Json<Option<BegunBalance>>""#,
+        record,
+        Json(asked) as _,
+        reach.as_secs_f64()
+    );
+    Ok(run!(pool, "begin_balance", query.fetch_one)?.0)
+}
+
+/// `is_ordinary` says that the next run would return these rows.
+pub async fn compare(
+    pool: &Pool,
+    batch: i64,
+    is_ordinary: bool,
+    keys: &[Uuid],
+    digests: &[i64],
+    amounts: &[Option<&str>],
+    currencies: &[&str],
+) -> Result<BalancedChunk, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::balance_rows
+           SELECT to_jsonb(balance_rows($1, $2, $3, $4, $5::text[]::numeric[], $6)) AS "answer!: Json<BalancedChunk>""#,
+        batch,
+        is_ordinary,
+        keys,
+        digests,
+        amounts as _,
+        currencies as _
+    );
+    Ok(run!(pool, "balance_rows", query.fetch_one)?.0)
+}
+
+pub async fn name_debts(pool: &Pool, batch: i64, names: &BTreeMap<Uuid, Vec<&str>>) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::name_debts
+         SELECT FROM name_debts($1, $2)",
+        batch,
+        Json(names) as _
+    );
+    run!(pool, "name_debts", query.execute).map(drop)
+}
+
+pub async fn finish(pool: &Pool, batch: i64) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::finish_balance
+         SELECT FROM finish_balance($1)",
+        batch
+    );
+    run!(pool, "finish_balance", query.execute).map(drop)
+}
+
+/// Chooses one of these destinations whose balance is due. Each comes with the digest of this host's queries.
+pub async fn claim(pool: &Pool, served: &[Uuid], query_digests: &[String]) -> Result<Option<Uuid>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::claim_balance
+           SELECT claim_balance($1, $2) AS "claimed""#,
+        served,
+        query_digests
+    );
+    run!(pool, "claim_balance", query.fetch_one)
+}
+
+pub async fn record(
+    pool: &Pool,
+    destination: Uuid,
+    query_digest: &str,
+    sentence: &str,
+    has_failed: bool,
+    batches: &[i64],
+) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::record_balance
+         SELECT FROM record_balance($1, $2, $3, $4, $5)",
+        destination,
+        query_digest,
+        sentence,
+        has_failed,
+        batches
+    );
+    run!(pool, "record_balance", query.execute).map(drop)
+}

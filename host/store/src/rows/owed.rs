@@ -1,0 +1,144 @@
+//! Which rows are owed, and why.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
+use uuid::Uuid;
+use waybill_rules::answers::AnswerResult;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+use crate::database::timestamp::Timestamp;
+
+/// Why an owed row has not arrived.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum WhyOwed {
+    /// The builder fails on it.
+    Bad,
+    /// A person holds it.
+    Held,
+    /// The query no longer returns it.
+    Missing,
+    /// A balance has found it further back than a run looks.
+    Late,
+    /// It is late, and the record may have forgotten that it has left.
+    Unsure,
+    /// It goes into the next file.
+    Due,
+    /// It is in a later file that is not settled.
+    OnItsWay,
+}
+
+impl WhyOwed {
+    pub const fn needs_person(self) -> bool {
+        !matches!(self, Self::Due | Self::OnItsWay)
+    }
+}
+
+/// How a row stands.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RowStanding {
+    Delivered,
+    /// It is in a file that has not left yet, or is leaving.
+    OnItsWay,
+    /// The outcome of its file is unknown or disputed.
+    InDoubt,
+    /// The partner has refused it, and nobody has released it.
+    Refused,
+    Owed,
+    /// A person has skipped it or written it off.
+    WrittenOff,
+    /// No build or balance has found it, or a purge has forgotten it.
+    NotOnRecord,
+}
+
+/// What the records of one destination say as a whole.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct RecordSummary {
+    /// How many rows are owed, apart from refused ones and those that are still in their first file.
+    pub owed: BTreeMap<WhyOwed, u64>,
+    /// By query: the value that `:delivered_until` gets next, if its other parameters are those of the last job.
+    pub delivered_until: BTreeMap<String, Timestamp>,
+    /// What has changed, if jobs wait for the answer to a question.
+    pub change: Option<String>,
+    pub balanced_at: Option<Timestamp>,
+    /// What the last balance found.
+    pub balance: Option<String>,
+}
+
+/// One owed row, or all of one file whose keys are not stored.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct OwedRow {
+    pub query: String,
+    pub why: WhyOwed,
+    /// The values of its key. They are stored only for a bad row, and for one that a balance has found.
+    pub key: Option<Vec<String>>,
+    pub rows: u64,
+    /// For a bad row: what the builder says of a file with only this row.
+    pub cause: Option<String>,
+    /// The delivery that found it first.
+    pub delivery_key: Option<String>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct LookedUpRow {
+    #[serde(default)]
+    pub key: Vec<String>,
+    pub standing: RowStanding,
+    /// The job that has its latest recorded version.
+    pub job: Option<Uuid>,
+    pub delivery_key: Option<String>,
+    /// What the partner has answered about it.
+    pub verdict: Option<AnswerResult>,
+}
+
+pub async fn summary(pool: &Pool, destination: Uuid) -> Result<RecordSummary, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::describe_record_of
+           SELECT describe_record_of($1) AS "answer!: Json<RecordSummary>""#,
+        destination
+    );
+    Ok(run!(pool, "describe_record_of", query.fetch_one)?.0)
+}
+
+/// The rows that need a person come first.
+pub async fn list(pool: &Pool, destination: Uuid, most: u16) -> Result<Vec<OwedRow>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::list_owed_rows
+           SELECT list_owed_rows($1, $2) AS "answer!: Json<Vec<OwedRow>>""#,
+        destination,
+        i32::from(most)
+    );
+    Ok(run!(pool, "list_owed_rows", query.fetch_one)?.0)
+}
+
+/// One answer for each digest, in their order. There must be at least one.
+pub async fn look_up(pool: &Pool, keys: &[Uuid]) -> Result<Vec<LookedUpRow>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::look_up_rows
+           SELECT look_up_rows($1) AS "answer!: Json<Vec<LookedUpRow>>""#,
+        keys
+    );
+    Ok(run!(pool, "look_up_rows", query.fetch_one)?.0)
+}
+
+/// What the doctor says about rows and sources that needs no person at once.
+pub struct RowNote {
+    pub check: String,
+    pub finding: String,
+}
+
+pub async fn notes(pool: &Pool) -> Result<Vec<RowNote>, StoreError> {
+    let query = sqlx::query_as!(
+        RowNote,
+        r#"-- store::row_notes
+           SELECT kind AS "check!", name || ': ' || coalesce(why, subject) AS "finding!"
+           FROM row_findings() JOIN destinations ON id = destination WHERE NOT is_concern"#
+    );
+    run!(pool, "row_notes", query.fetch_all)
+}

@@ -1,0 +1,35 @@
+//! Old answers neither hold up deliveries nor bury new ones.
+
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{Operation, SftpPartner};
+
+use super::{answer, read_answers};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn answers_from_before_our_first_file_stay_unread_and_each_later_one_is_announced() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.frequent_checks();
+    read_answers(&acme, "builtin = 'csv'\nname = 'out/*'", "delivery_column = 'file'\nresult_column = 'result'")?;
+    let write = |name: &str, count: u32| {
+        (0..count)
+            .try_for_each(|n| acme.server.put(&format!("/out/{name}{n}"), format!("file,result\n{name}{n},rejected\n")))
+    };
+    write("old", 365)?;
+    let _host = acme.host().await?;
+    acme.until("waybill answer list", "out/old").await?;
+    acme.delivered("pay").await?;
+    write("foreign", 55)?;
+    acme.until("waybill doctor", "and 5 more, which makes 55").await?;
+
+    let newest = answer(&acme, "newest", "file,result\nunheard,rejected\n").await?;
+    acme.run("waybill doctor").says(4, &["answer_needs_person\n  acme: out/newest", "which makes 56"]);
+    let told = "psql $DB -Atc \"SELECT 'told', sum((detail #> '{incident,count}')::int) FROM events \
+                WHERE type = 'incident.opened' AND detail #>> '{incident,check}' = 'answer_needs_person'\"";
+    acme.until(told, "told|56").await?;
+    acme.run(&format!("waybill answer dismiss {newest} --and-earlier --reason foreign")).says(0, &["56"]);
+    acme.run("waybill doctor").omits(&["answer_needs_person"]);
+    let is_old =
+        |operation: &Operation| matches!(operation, Operation::Open { path, .. } if path.starts_with("/out/old"));
+    assert!(!acme.server.log().iter().any(|logged| is_old(&logged.operation)));
+    Ok(())
+}

@@ -1,0 +1,37 @@
+//! Every command gives the same reason for a job's wait.
+
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{ApiHost, SftpPartner};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_limits_of_a_server_and_the_hold_are_named_everywhere() -> anyhow::Result<()> {
+    const RATE: &str = "accepts at most 1 jobs in 9000 seconds";
+    let acme = SftpPartner::with_clock(&[KEEPS]).await?;
+    acme.rule("acme", "endpoint_rate = { jobs = 1, seconds = 9000 }\nsessions = 1");
+    let acme = ApiHost::of(acme, "").await?;
+    acme.delivered("first").await?;
+    let second = acme.create("second");
+    acme.database.pass("2 hours").await?;
+    for command in ["job explain second", "job list", "job show second", "doctor"] {
+        let said = acme.run(&format!("waybill {command} --json")).said;
+        assert!(said.contains(RATE), "{command}: {said}");
+    }
+    acme.admin
+        .get(&format!("/v1/jobs/{second}/events"))
+        .is(200, &["rate_limited", "\"until\"", "\"ended_by\":\"waybill\""]);
+    acme.database.pass("1 hour").await?;
+    acme.becomes(&second, "Completed").await?;
+
+    acme.edit("partners/acme/destinations.toml", "jobs = 1,", "jobs = 99,");
+    let upload = acme.hold_close(".part");
+    acme.create("third");
+    upload.reached().await?;
+    acme.create("fourth");
+    acme.explain("fourth").says(0, &["All sessions with the server of acme are in use"]);
+    acme.ok("waybill database restored --reason backup");
+    assert_eq!(
+        acme.ok("waybill job show fourth --json").json()["reason"],
+        "It is held back after a restore or failover."
+    );
+    Ok(())
+}

@@ -1,0 +1,48 @@
+//! Each member of a set is judged by its own size.
+
+use waybill_tests::SftpPartner;
+use waybill_tests::sftp_partner::KEEPS;
+
+use crate::rows::sql;
+
+const MANIFEST: &str = "partners/acme/partner.toml";
+const DESTINATIONS: &str = "partners/acme/destinations.toml";
+
+/// A set of `few.csv` with 2 rows and `many.csv` with 100, whose names are the same each time.
+async fn with_set(contract: &str) -> anyhow::Result<SftpPartner> {
+    let acme = SftpPartner::new(&[KEEPS, contract]).await?;
+    sql(&acme, "CREATE TABLE few AS SELECT generate_series(1, 2) AS id");
+    acme.set_query("SELECT id FROM few");
+    acme.edit(MANIFEST, "final = \"{key}.csv\"", "final = '*'");
+    let members = "\n[[member]]\nname = 'few.csv'\nquery = 'rows'\n[[member]]\nname = 'many.csv'\nquery = 'many'\n";
+    let query =
+        "\n[destination.queries.many]\nsql = 'SELECT generate_series(1, 100) AS id'\nurl_env = 'DB'\nall_rows = true\n";
+    std::fs::write(acme.path(MANIFEST), acme.read(MANIFEST)? + members)?;
+    std::fs::write(acme.path(DESTINATIONS), acme.read(DESTINATIONS)? + query)?;
+    Ok(acme)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_emptied_member_waits_although_the_set_has_hardly_shrunk() -> anyhow::Result<()> {
+    let acme = with_set("names_reused = true\noverwrites_last = 'agreed'\nempty = 'wait'\nmin_percent = 80").await?;
+    let _host = acme.host().await?;
+    acme.delivered("monday").await?;
+    sql(&acme, "DELETE FROM few");
+    acme.tells(&acme.create("tuesday"), "The member few.csv is empty, and had 2 rows").await?;
+    assert_eq!(acme.server.read("/few.csv"), Some("id\r\n1\r\n2\r\n".into()));
+    acme.until("waybill job approve tuesday --reason meant", "Approved").await?;
+    acme.becomes("tuesday", "Completed").await?;
+    assert_eq!(acme.server.read("/few.csv"), Some("id\r\n".into()));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_name_that_our_own_earlier_set_has_is_not_blamed_on_a_stranger() -> anyhow::Result<()> {
+    let acme = with_set("").await?;
+    let _host = acme.host().await?;
+    acme.delivered("monday").await?;
+    acme.create("tuesday");
+    acme.until("waybill job explain tuesday", "monday").await?.omits(&["Find out with the partner", "remove"]);
+    acme.ok("waybill job explain tuesday/1").omits(&["Find out with the partner", "remove"]);
+    Ok(())
+}

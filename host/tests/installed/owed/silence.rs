@@ -1,0 +1,115 @@
+//! Silence means that all is well: each failure reaches somebody, and no all-clear is false.
+
+use waybill_tests::api_host::{documents, receiver};
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{ApiHost, SftpPartner, wait};
+
+use super::messages::{mail_server, with_broken_export};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn one_cause_at_three_tenants_is_one_mail_although_one_mailbox_is_gone() -> anyhow::Result<()> {
+    let acme = with_broken_export().await?;
+    for tenant in ["birch", "cedar"] {
+        acme.ok(&format!(
+            "mkdir {tenant}; waybill partner add to-{tenant} --tenant {tenant} --to {tenant} --from-env DB --all-rows --no-check \
+             --sql 'SELECT name, 100 / quantity AS price FROM orders'"
+        ));
+    }
+    // All three fail before a watcher looks.
+
+    let (server, channel) = mail_server(&acme).await?;
+    acme.edit("waybill.toml", "watcher = { every_seconds = 1,", "watcher = { every_seconds = 3600,");
+    let worker = acme.serve(&["acme", "to-birch", "to-cedar"]).await?;
+    for (tenant, destination) in [("main", "acme"), ("birch", "to-birch"), ("cedar", "to-cedar")] {
+        acme.run(&format!("waybill job create --tenant {tenant} --destination {destination} --key day --wait"))
+            .says(4, &["zero"]);
+    }
+    worker.stop();
+    let config =
+        acme.read("waybill.toml")?.replace("3600", "1") + &channel.replace("to = [", "to = ['gone@example.com', ");
+    std::fs::write(acme.path("waybill.toml"), config)?;
+    let host = acme.serve(&["acme"]).await?;
+
+    server.logs("Somebody does not get these mails").await?;
+    acme.run("waybill doctor").says(4, &["to-birch of birch: day", "gone@example.com of the channel ops"]);
+    for test in ["waybill notify test", "unset WAYBILL_CONFIG; waybill notify test ops"] {
+        acme.run(test).says(4, &["gone@example.com", "the others"]);
+    }
+    acme.ok("for tenant in main birch cedar; do waybill job dismiss day --tenant $tenant --reason tests; done");
+    server.logs("Closed: 3 files for 3 partners").await?;
+    let mails: Vec<_> =
+        documents(&server).into_iter().filter(|mail| mail["text"].to_string().contains("by zero")).collect();
+    assert_eq!(mails.len(), 2, "{mails:?}");
+    assert!(mails[0]["text"].to_string().contains("day for to-cedar of cedar"), "{mails:?}");
+    assert_eq!(
+        [&mails[0]["to"][0], &mails[0]["greeting"], &mails[0]["mime"]],
+        ["ops@example.com", "example.com", "1.0"]
+    );
+    // Each tenant's own event names nothing of another.
+    assert_eq!(acme.count("events JOIN destinations USING (tenant_id) WHERE type = 'incident.opened' AND detail #>> '{incident,count}' = '1'"), 3);
+
+    host.stop();
+    acme.edit("waybill.toml", "'gone@example.com', ", "");
+    let _host = acme.serve(&["acme"]).await?;
+    acme.run("waybill doctor").omits(&["gone@"]);
+    acme.ok("export WAYBILL_TENANT=birch; waybill token create shop --role creator; waybill token create all --role reader --all-tenants");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_expired_token_gives_no_all_clear_until_its_successor_is_in_use() -> anyhow::Result<()> {
+    let acme = SftpPartner::with_clock(&[KEEPS]).await?;
+    acme.frequent_checks();
+    let (server, channel) = mail_server(&acme).await?;
+    let acme = ApiHost::of(acme, &channel).await?;
+    let shop = acme.client("shop --role creator --expires-in 1h");
+    shop.get("/v1/me").is(200, &[]);
+    server.logs(") ends at 20").await?;
+
+    acme.database.pass("2 hours").await?;
+    shop.get("/v1/me").is(401, &[]);
+    server.logs(") ended at 20").await?;
+    let successor = acme.client("shop --role creator");
+    acme.run("waybill doctor").says(4, &["the token shop"]);
+    assert!(!server.log().contains("No longer reported: A token"));
+    successor.get("/v1/me").is(200, &[]);
+    server.logs("No longer reported: A token").await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_host_without_a_usable_database_writes_directly_and_a_mute_one_stops_its_heartbeat() -> anyhow::Result<()> {
+    let (acme, postgres) = SftpPartner::with_postgres(&[KEEPS]).await?;
+    acme.frequent_checks();
+    let (receiver, url) = receiver(&acme).await?;
+    acme.ok(&format!("echo {url}/slack >slack"));
+    acme.edit("waybill.toml", "watcher = {", &format!("watcher = {{ heartbeat_url = '{url}/alive',"));
+    let acme = ApiHost::of(acme, "[[notify]]\nname = 'chat'\nkind = 'slack'\nsecret_file = 'slack'").await?;
+    let heard = |text: &str| receiver.log().lines().filter(|line| line.contains(text)).count();
+    let hears =
+        async |text: &str, times: usize| wait::until(text, async || Ok((heard(text) >= times).then_some(()))).await;
+    hears("/alive", 1).await?;
+
+    acme.ok("psql $DB -c 'ALTER SYSTEM SET default_transaction_read_only = on' -c 'SELECT pg_reload_conf()'");
+    hears("The database is read-only", 1).await?;
+    let beats = heard("/alive");
+    acme.admin.get("/readyz").is(503, &["read-only"]);
+    acme.run("waybill doctor").says(4, &["the database is read-only"]).omits(&["Start `waybill serve`"]);
+    tokio::time::sleep(std::time::Duration::from_secs(4)).await;
+    assert_eq!(heard("/alive"), beats);
+    acme.ok("psql $DB -c 'ALTER SYSTEM RESET default_transaction_read_only' -c 'SELECT pg_reload_conf()'");
+    hears("can use its database again", 1).await?;
+
+    let disconnect = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'waybill_dispatcher'";
+    acme.ok(&format!("psql $DB -c 'ALTER ROLE waybill_dispatcher NOLOGIN' -c \"{disconnect}\""));
+    hears("refuses the login waybill_dispatcher", 1).await?;
+    acme.ok("psql $DB -c 'ALTER ROLE waybill_dispatcher LOGIN'");
+    hears("can use its database again", 2).await?;
+
+    let _postgres = postgres.restart(async |_: &std::path::Path| hears("cannot use its database", 3).await).await?;
+    hears("/alive", heard("/alive") + 1).await?;
+
+    acme.run("echo >down; unset WAYBILL_CONFIG; waybill notify test chat").says(4, &["NotSent"]);
+    acme.host.logs("every channel has messages that it could not send").await?;
+    Ok(())
+}

@@ -1,0 +1,58 @@
+//! Rows that a builder fails on, or passes over.
+
+use waybill_tests::repository;
+
+use super::{DESTINATIONS, MANIFEST, edited, next_file, sql, state, with_margin};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn bad_rows_are_named_and_then_held_while_the_others_leave() -> anyhow::Result<()> {
+    let acme = with_margin("once", "", "").await?;
+    sql(
+        &acme,
+        "INSERT INTO source.payments SELECT n, CASE WHEN n IN (57, 1999) THEN 13 ELSE 10 END FROM generate_series(3, 2000) AS n",
+    );
+    acme.edit(DESTINATIONS, "id, amount", "id, CASE amount WHEN 13 THEN chr(26085) ELSE chr(97) END AS name");
+    acme.edit(MANIFEST, "[options]", "[options]\nencoding = 'iso-8859-1'");
+    let host = acme.host().await?;
+    acme.becomes(&acme.create("a"), "Failed/BuildFailed").await?;
+    acme.run("waybill job explain a").says(0, &["2 refused by the builder", "row owed"]);
+    let owed = acme.ok("waybill row owed acme --json").json();
+    assert_eq!([&owed["rows"][0]["key"][0], &owed["rows"][1]["key"][0]], ["57", "1999"]);
+
+    let _host = edited(&acme, host, "row_key =", "bad_rows = 'hold'\nrow_key =").await?;
+    assert_eq!(next_file(&acme, "b").await?, (1..=2000).filter(|id| ![57, 1999].contains(id)).collect::<Vec<_>>());
+    sql(&acme, "UPDATE source.payments SET amount = 10; INSERT INTO source.payments VALUES (2001, 13)");
+    assert_eq!(next_file(&acme, "c").await?, [57, 1999]);
+    assert_eq!(["a", "b", "c"].map(|key| state(&acme, key)), ["rows_settled", "delivered", "rows_owed"]);
+
+    sql(&acme, "INSERT INTO source.payments SELECT n, 12 + n % 2 FROM generate_series(3000, 3040) AS n");
+    acme.becomes(&acme.create("d"), "Failed/BuildFailed").await?;
+    acme.explain("d").says(0, &["no row is held, because more than 11 of 42"]);
+    let other = "\n[destination.queries.items]\nsql = 'SELECT :tenant'\nurl_env = 'DB'\ncounts_withheld_rows = false\n";
+    std::fs::write(acme.path(DESTINATIONS), acme.read(DESTINATIONS)? + other)?;
+    assert!(acme.run("waybill plugin inspect partners/acme").said.contains("could tear"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_builder_that_reports_fewer_rows_delivers_and_needs_a_person_unless_it_merges_them() -> anyhow::Result<()> {
+    let acme = with_margin("once", "", "").await?;
+    std::fs::copy(
+        repository().join("target/plugins/misbehaving-builder.wasm"),
+        acme.path("partners/acme/builder.wasm"),
+    )?;
+    acme.edit(MANIFEST, "builtin = \"csv\"", "file = 'builder.wasm'");
+    acme.edit(MANIFEST, "[options]", "[options]\nbehaviour = 'count-one-fewer'");
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    acme.run("waybill job explain a").says(0, &["reported 1 row fewer", "merges_rows"]);
+    acme.run("waybill status").says(4, &["Rows owed"]);
+    acme.ok("waybill row release acme 2 --reason lacking; waybill job give-up a --rows written-off --reason compared");
+    host.stop();
+    acme.edit(MANIFEST, "[builder]", "[builder]\nmerges_rows = true");
+    acme.edit(MANIFEST, "revision = 1", "revision = 2");
+    let _host = acme.serve(&["acme"]).await?;
+    acme.explain(&acme.delivered("b").await?).says(0, &["took 1 row"]);
+    assert_eq!(["a", "b"].map(|key| state(&acme, key)), ["delivered"; 2]);
+    Ok(())
+}

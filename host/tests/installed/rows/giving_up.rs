@@ -1,0 +1,74 @@
+//! A decision about a file says what it does to rows.
+
+use waybill_tests::ApiHost;
+use waybill_tests::sftp_partner::{ANSWERS, KEEPS};
+
+use super::{DESTINATIONS, add, next_file, payments, sql, state};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn rows_that_were_paid_by_hand_are_not_paid_again_and_later_jobs_go_on() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "in_order = true").await?;
+    acme.edit(DESTINATIONS, "row_key =", "max_rows = 2\nrow_key =");
+    add(&acme, 3);
+    let _host = acme.host().await?;
+    acme.unsent("a").await?;
+    for verb in ["release", "dismiss", "give-up"] {
+        acme.run(&format!("waybill job {verb} a --reason 'paid by hand'")).says(4, &["still owed 2 rows?"]);
+    }
+    acme.run("waybill job give-up a --rows written-off --dry-run").says(0, &["Nothing was changed", "2 rows"]);
+    acme.run("waybill job give-up a --rows written-off --reason 'paid by hand'").says(0, &["Later jobs go on"]);
+    assert_eq!((next_file(&acme, "b").await?, state(&acme, "a").as_str()), (vec![3], "dismissed"));
+    acme.run("waybill job explain a").says(0, &["written off"]).omits(&["Next:"]);
+    acme.run("waybill job give-up b --rows owed --reason slip").says(4, &["is delivered"]);
+
+    acme.ok("waybill job create --destination acme --key c --not-before 2999-01-01T00:00:00Z");
+    acme.run("waybill job give-up c --rows written-off --reason mailed").says(4, &["does not know which rows"]);
+    acme.ok("waybill job give-up c --rows owed --reason mailed");
+    acme.becomes("c", "Canceled").await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_approver_sees_sums_and_withdrawn_rows_and_refuses_a_file_whose_rows_are_then_held() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "approval = true").await?;
+    acme.edit(DESTINATIONS, "row_key =", "amount = 'amount'\nrow_key =");
+    let acme = ApiHost::of(acme, "").await?;
+    let approver = acme.client("anna --role approver").environment();
+    add(&acme, 3);
+    acme.tells(&acme.create("a"), "job approve").await?.says(0, &["30 in 3 rows"]);
+    sql(&acme, "UPDATE source.payments SET id = 4 WHERE id = 3");
+    acme.tells(&acme.create("b"), "job approve").await?;
+    acme.run("waybill job explain a").says(0, &["no longer returns 1 of"]);
+    acme.run(&format!("{approver} waybill job give-up a --rows written-off --reason wrong")).says(4, &["only refuse"]);
+    acme.run(&format!("{approver} waybill job give-up a --reason 'wrong amounts'")).says(0, &["Held", "3 rows"]);
+    sql(&acme, "UPDATE source.payments SET amount = 12 WHERE id = 2");
+    acme.tells(&acme.create("c"), "job approve").await?.says(0, &["12 in 1 row"]);
+    acme.run("waybill status").says(4, &["Rows owed"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_refused_file_closes_when_its_released_rows_have_arrived() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS, ANSWERS], "once", "").await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    acme.server.put("/a.csv.ack", "NO a")?;
+    acme.until("waybill job explain a", "row release --job a").await?;
+    acme.run("waybill job dismiss a --reason seen").says(4, &["2 refused rows"]);
+    acme.ok("waybill row release --job a --reason mended");
+    assert_eq!(state(&acme, "a"), "rows_to_follow");
+    assert_eq!((next_file(&acme, "b").await?, state(&acme, "a").as_str()), (vec![1, 2], "rows_settled"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_edit_cannot_take_its_period_from_a_scheduled_job() -> anyhow::Result<()> {
+    let acme = waybill_tests::SftpPartner::new(&[KEEPS]).await?;
+    acme.set_query("SELECT :period_start AS since, :period_end AS until");
+    acme.rule("acme", "[[destination.schedule]]\nname = 'yearly'\ncron = '0 0 1 1 *'");
+    acme.serve(&["acme"]).await?.stop();
+    let job = acme.ok("waybill destination run acme --json").json()["job"].clone();
+    acme.run(&format!("waybill job edit {job} --version 1 --scope period_start=a --scope period_end=b"))
+        .says(4, &["in no file"]);
+    Ok(())
+}

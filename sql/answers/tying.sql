@@ -1,0 +1,199 @@
+-- An answer is tied to a job only if it can be about no other. Otherwise it needs a person.
+
+CREATE FUNCTION best_fits(answer answers, jobs uuid[]) RETURNS uuid[] LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    period_began timestamptz := answer.listed_at - make_interval(secs => (answer.rules ->> 'period_seconds')::float8);
+BEGIN
+    RETURN ARRAY(
+        WITH sent AS (SELECT * FROM public.export_jobs WHERE id = ANY (jobs) AND publish_intended_at < answer.listed_at),
+        ranked AS (
+            SELECT id, publish_intended_at, rank() OVER (ORDER BY
+                       status = 'Failed' AND EXISTS (SELECT FROM sent AS later
+                                                     WHERE later.delivery_key = sent.delivery_key AND later.created_at > sent.created_at),
+                       -- The answer to the last job before the period may only be late.
+                       publish_intended_at < period_began AND EXISTS (SELECT FROM sent WHERE publish_intended_at >= period_began)
+                           AND (publish_intended_at < (SELECT max(publish_intended_at) FROM sent WHERE publish_intended_at < period_began)
+                                OR EXISTS (SELECT FROM public.job_answers WHERE job_id = sent.id AND result <> 'received'))) AS place
+            FROM sent)
+        SELECT id FROM ranked WHERE place = 1 ORDER BY publish_intended_at DESC LIMIT 10);
+END $$;
+COMMENT ON FUNCTION best_fits IS 'Those of the jobs that had published before the answer was seen. A replacement goes before its failed original, and a job within the period before an older one, unless the latest of those still awaits its answer.';
+REVOKE ALL ON FUNCTION best_fits FROM PUBLIC;
+
+CREATE FUNCTION jobs_with_rows(digests uuid[]) RETURNS TABLE (digest uuid, jobs uuid[]) LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN QUERY
+    WITH entry AS MATERIALIZED (SELECT one.key, one.batch_id, one.position FROM unnest(digests) AS wanted, public.entries_of_row(wanted) AS one),
+    carrier AS MATERIALIZED (
+        SELECT batch.id AS batch_id, (one.job).id AS job, one.positions
+        FROM public.row_batches AS batch, public.carriers_of(batch) AS one WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM entry))),
+    carried AS (
+        SELECT DISTINCT entry.key, carrier.job, EXISTS (
+                   SELECT FROM public.findings_about(entry.key) AS said JOIN public.answer_parts AS part ON part.id = said.part_id
+                   WHERE said.result = 'refused' AND part.job_id = carrier.job) AS was_refused
+        FROM entry JOIN carrier ON carrier.batch_id = entry.batch_id AND entry.position <@ carrier.positions)
+    SELECT key, coalesce(array_agg(job ORDER BY job) FILTER (WHERE NOT was_refused), array_agg(job ORDER BY job)) FROM carried GROUP BY key;
+END $$;
+COMMENT ON FUNCTION jobs_with_rows IS 'The jobs whose files had each of these rows. Once a row was refused and has left again, only the later job counts.';
+REVOKE ALL ON FUNCTION jobs_with_rows FROM PUBLIC;
+
+CREATE FUNCTION was_lost_since(moment timestamptz) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN public.installation_is_held()
+        OR EXISTS (SELECT FROM public.accepted_losses WHERE job_id IS NULL AND NOT (standing AND fences_intact) AND recorded_at > moment);
+END $$;
+COMMENT ON FUNCTION was_lost_since IS 'True if a restore or a failover may have lost commits from after this moment.';
+
+CREATE FUNCTION doubt_about(answer answers, part answer_parts) RETURNS text LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = part.job_id);
+    is_shared boolean := part.tied_by IN ('name', 'stem')
+                         AND EXISTS (SELECT FROM public.destinations WHERE id = job.destination_id AND contract @> '{"names_reused": true}');
+    copies uuid[] := ARRAY(SELECT id FROM public.answers
+                           WHERE destination_id = answer.destination_id AND sha256 = answer.sha256 AND id <> answer.id AND outcome = 'read'
+                             -- The word may stand in the answer's name.
+                             AND EXISTS (SELECT FROM public.answer_parts WHERE answer_id = answers.id AND quote IS NOT DISTINCT FROM part.quote));
+    named record;
+BEGIN
+    -- A partner who writes an old answer again has not refused the next job, and has not shown that its file arrived.
+    IF (part.refusals > 0 OR public.severity(part.file_result) > public.severity('accepted') OR job.status <> 'Completed') AND copies <> '{}'
+       AND NOT EXISTS (SELECT FROM public.answer_parts WHERE answer_id = ANY (copies) AND job_id = job.id) THEN
+        RETURN 'repeated';
+    ELSIF part.tied_by = 'rows' AND part.refusals > 0 AND EXISTS (
+        SELECT FROM public.answer_rows AS said
+        WHERE said.part_id = part.id AND said.result <> 'accepted' AND said.result = 'refused'
+          AND (SELECT bool_and(earlier.job_id <> job.id) FROM public.findings_about(said.row_digest) AS before JOIN public.answer_parts AS earlier ON earlier.id = before.part_id
+               WHERE before.result = 'refused' AND earlier.answer_id <> answer.id)) THEN
+        RETURN 'repeated';
+    ELSIF (is_shared OR part.tied_by = 'rows') AND public.was_lost_since(job.publish_intended_at) THEN
+        RETURN 'after_loss';
+    ELSIF part.named_rows > 0 AND part.tied_by <> 'rows' AND (is_shared OR part.file_result IS NULL) THEN
+        named := public.count_named_rows(job, ARRAY[part.id], answer.rules ->> 'query');
+        RETURN CASE WHEN named.own = 0 AND named.strangers > 0 THEN 'other_rows' END;
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION doubt_about IS 'Why a part may not be about the one job that it fits. repeated: the same was said of another job. after_loss: a forgotten job may fit too. other_rows: the file had none of its rows.';
+REVOKE ALL ON FUNCTION doubt_about FROM PUBLIC;
+
+CREATE FUNCTION part_for(answer answers, word text, kinds text[], jobs_with_rows uuid[]) RETURNS bigint LANGUAGE plpgsql AS $$
+DECLARE
+    label text := coalesce('word ' || word, 'rows ' || jobs_with_rows::text, 'nothing');
+    serial text := CASE WHEN word ~ '^[0-9]+$' THEN regexp_replace(word, '^0+(?=.)', '') END;
+    part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = answer.id AND grouped_by = label);
+    matches public.quotes[];
+    fits uuid[];
+BEGIN
+    IF part IS NOT NULL THEN
+        RETURN part;
+    END IF;
+    -- A reused name fits every delivery that the destination has ever made.
+    matches := ARRAY(SELECT one FROM unnest(kinds) AS wanted, LATERAL (
+                         SELECT quotes AS one FROM public.quotes
+                         WHERE destination_id = answer.destination_id AND kind = wanted AND authorized_at < answer.listed_at
+                           AND quote = CASE wanted WHEN 'serial' THEN serial ELSE word END
+                         ORDER BY authorized_at DESC LIMIT 100) AS latest);
+    fits := public.best_fits(answer, coalesce(jobs_with_rows, ARRAY(SELECT job_id FROM unnest(matches))));
+    INSERT INTO public.answer_parts (answer_id, number, grouped_by, quote, fitting_jobs, job_id, tied_by, why_untied)
+    SELECT answer.id, (SELECT coalesce(max(number), 0) + 1 FROM public.answer_parts WHERE answer_id = answer.id), label, word, fits,
+           CASE WHEN cardinality(fits) = 1 THEN fits[1] END,
+           CASE WHEN cardinality(fits) = 1 THEN coalesce((SELECT min(kind) FROM unnest(matches) WHERE job_id = fits[1]), 'rows') END,
+           CASE WHEN label = 'nothing' THEN 'names_nothing' WHEN cardinality(fits) = 0 THEN 'fits_none'
+                WHEN cardinality(fits) > 1 THEN 'fits_several' END
+    RETURNING id INTO part;
+    RETURN part;
+END $$;
+COMMENT ON FUNCTION part_for IS 'Finds or creates the part for a quoted word, or for rows that these jobs have carried. It is tied if exactly one job fits.';
+REVOKE ALL ON FUNCTION part_for FROM PUBLIC;
+
+CREATE FUNCTION settle_answer(of_answer uuid) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    UPDATE public.answers
+    SET needs_person = dismissed_at IS NULL AND (outcome = 'unreadable' OR EXISTS (SELECT FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NULL))
+    WHERE id = of_answer;
+    -- No build may take a row while its release is withdrawn. A release takes this lock first, too.
+    PERFORM FROM public.row_records
+    WHERE destination_id = (SELECT destination_id FROM public.answers WHERE id = of_answer)
+      AND EXISTS (SELECT FROM public.answer_parts AS part JOIN public.job_answers USING (job_id) WHERE part.answer_id = of_answer AND refused_rows > 0)
+    ORDER BY id FOR NO KEY UPDATE;
+    PERFORM public.judge_answers(job_id)
+    FROM (SELECT DISTINCT job_id FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NOT NULL ORDER BY job_id) AS tied;
+END $$;
+COMMENT ON FUNCTION settle_answer IS 'Lets an answer count for the jobs that it is tied to, and notes whether it needs a person.';
+REVOKE ALL ON FUNCTION settle_answer FROM PUBLIC;
+
+CREATE FUNCTION tie_answer(tenant uuid, of_answer uuid, part_number integer, to_job uuid, person text, reason text) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    answer answers;
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE tenant_id = tenant AND id = to_job);
+    untied bigint[];
+BEGIN
+    SELECT * INTO answer FROM answers WHERE tenant_id = tenant AND id = of_answer FOR NO KEY UPDATE;
+    untied := ARRAY(SELECT id FROM answer_parts WHERE answer_id = answer.id AND job_id IS NULL AND coalesce(number = part_number, true));
+    IF answer.id IS NULL THEN
+        RETURN 'NoSuchAnswer';
+    ELSIF job.id IS NULL THEN
+        RETURN 'NoSuchJob';
+    ELSIF answer.outcome IS DISTINCT FROM 'read' THEN
+        RETURN 'NotRead';
+    ELSIF cardinality(untied) = 0 THEN
+        RETURN 'NothingToTie';
+    ELSIF cardinality(untied) > 1 THEN
+        RETURN 'SeveralParts';
+    ELSIF job.destination_id <> answer.destination_id THEN
+        RETURN 'OtherDestination';
+    ELSIF NOT coalesce(job.delivery_authorized_at < answer.listed_at AND may_have_arrived(job), false) THEN
+        RETURN 'NotSentBefore';
+    END IF;
+    UPDATE answer_parts SET job_id = to_job, tied_by = 'person', why_untied = NULL, decided_by = person, decided_because = reason WHERE id = untied[1];
+    PERFORM settle_answer(of_answer);
+    RETURN 'Tied';
+END $$;
+COMMENT ON FUNCTION tie_answer IS 'A person ties a part that fits no job, or several. Without a number, it is the only such part of the answer. A tie is never undone.';
+REVOKE ALL ON FUNCTION tie_answer FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION tie_answer TO waybill_api;
+
+CREATE FUNCTION dismiss_answer(tenant uuid, of_answer uuid, person text, reason text) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    UPDATE answers SET needs_person = false, dismissed_by = person, dismissed_because = reason, dismissed_at = clock_timestamp()
+    WHERE tenant_id = tenant AND id = of_answer AND needs_person;
+    RETURN CASE WHEN FOUND THEN 'Dismissed' WHEN EXISTS (SELECT FROM answers WHERE tenant_id = tenant AND id = of_answer) THEN 'NothingToDismiss'
+                ELSE 'NoSuchAnswer' END;
+END $$;
+COMMENT ON FUNCTION dismiss_answer IS 'A person decides that an answer needs nothing more. Its parts that are tied keep counting.';
+REVOKE ALL ON FUNCTION dismiss_answer FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION dismiss_answer TO waybill_api;
+
+CREATE FUNCTION dismiss_earlier_answers(tenant uuid, of_answer uuid, person text, reason text) RETURNS bigint
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    WITH dismissed AS (
+        UPDATE answers AS earlier SET needs_person = false, dismissed_by = person, dismissed_because = reason, dismissed_at = clock_timestamp()
+        FROM answers AS named
+        WHERE named.tenant_id = tenant AND named.id = of_answer AND earlier.destination_id = named.destination_id AND earlier.needs_person
+          AND earlier.listed_at < named.listed_at AND earlier.listed_modified <= named.listed_modified
+        RETURNING 1)
+    SELECT count(*) FROM dismissed
+$$;
+COMMENT ON FUNCTION dismiss_earlier_answers IS 'Dismisses the answers of a destination that were both written and fetched before this one, and counts them.';
+REVOKE ALL ON FUNCTION dismiss_earlier_answers FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION dismiss_earlier_answers TO waybill_api;
+
+CREATE VIEW answer_troubles AS
+SELECT 'answer_needs_person' AS kind, destination_id, NULL::uuid AS job_id, name AS subject, id AS answer_id FROM answers WHERE needs_person
+UNION ALL
+SELECT 'answers_not_fetched', destination_id, NULL, problem, NULL
+FROM answer_folders JOIN destinations ON destinations.id = destination_id WHERE problem IS NOT NULL AND rules ? 'answers'
+UNION ALL
+SELECT 'answer_overdue', destinations.id, sent.job_id, (SELECT delivery_key FROM export_jobs WHERE id = sent.job_id), NULL
+FROM destinations JOIN answer_folders AS folder ON folder.destination_id = destinations.id,
+     LATERAL (SELECT statement_timestamp() - make_interval(secs => (rules #>> '{answers,period_seconds}')::float8)) AS period (began),
+     LATERAL (SELECT job_id FROM quotes
+              WHERE destination_id = destinations.id AND kind = 'key' AND authorized_at BETWEEN greatest(period.began - interval '7 days', folder.began_at) AND period.began
+                AND NOT EXISTS (SELECT FROM job_answers WHERE job_answers.job_id = quotes.job_id
+                                  AND result <> 'received' AND (result = 'refused' OR pending_rows = 0))
+                AND (SELECT status FROM export_jobs WHERE id = quotes.job_id) = 'Completed' OFFSET 0) AS sent
+WHERE rules ? 'answers';
+COMMENT ON VIEW answer_troubles IS 'Answers that need a person, folders whose answers cannot be fetched, and for a week the delivered files on which the partner has not decided within the period.';
+GRANT SELECT ON answer_troubles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;

@@ -1,0 +1,60 @@
+-- Hosts try a doubtful login one at a time, so that they do not lock the account at the partner.
+
+-- The function is volatile, so each statement after the lock sees what the lock's last holder committed.
+CREATE FUNCTION take_login_turn(destination uuid, who uuid, presented bytea, seconds float8,
+                                OUT admitted boolean, OUT refused jsonb, OUT refused_for text)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    account text := (SELECT lower(endpoint) FROM destinations WHERE id = destination);
+BEGIN
+    PERFORM pg_advisory_xact_lock(hashtextextended(account, 2));
+    -- A refusal stands while its destination needs attention. Whoever was refused needs a few seconds to record that.
+    SELECT login.refusal, CASE WHEN member.id <> destination AND member.attention_since IS NOT NULL THEN member.id::text END
+    INTO refused, refused_for
+    FROM destinations AS member
+    JOIN logins AS login ON login.destination_id = member.id
+    WHERE lower(member.endpoint) = account AND login.refusal IS NOT NULL
+      AND (member.id = destination OR login.credentials = presented)
+      AND (member.attention_since IS NOT NULL OR login.refused_at > clock_timestamp() - interval '15 seconds')
+    ORDER BY member.id = destination DESC
+    LIMIT 1;
+    admitted := refused IS NULL AND NOT EXISTS (
+        SELECT FROM destinations AS member
+        JOIN logins AS login ON login.destination_id = member.id
+        WHERE lower(member.endpoint) = account AND login.holder <> who AND login.expires_at > clock_timestamp());
+    IF admitted THEN
+        INSERT INTO logins (destination_id, holder, expires_at)
+        VALUES (destination, who, clock_timestamp() + make_interval(secs => seconds))
+        ON CONFLICT (destination_id) DO UPDATE SET holder = who, expires_at = excluded.expires_at;
+    END IF;
+END $$;
+COMMENT ON FUNCTION take_login_turn IS 'Takes or renews the turn to log in. If the login is known to be refused, it answers with that refusal instead, and with the other destination that must be resumed first, if there is one.';
+REVOKE ALL ON FUNCTION take_login_turn FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION take_login_turn TO waybill_recovery, waybill_worker;
+
+CREATE FUNCTION end_login_turn(destination uuid, who uuid, presented bytea, refused jsonb) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    -- With this lock, nobody sees the turn free without also seeing the refusal.
+    PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 2)) FROM destinations WHERE id = destination;
+    UPDATE logins
+    SET holder = NULL, expires_at = NULL, refusal = refused,
+        credentials = CASE WHEN refused IS NOT NULL THEN presented END,
+        refused_at = CASE WHEN refused IS NOT NULL THEN clock_timestamp() END
+    WHERE destination_id = destination AND holder = who;
+END $$;
+COMMENT ON FUNCTION end_login_turn IS 'Gives the turn back, and records the refusal if the server refused the login.';
+REVOKE ALL ON FUNCTION end_login_turn FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION end_login_turn TO waybill_recovery, waybill_worker;
+
+CREATE FUNCTION forget_refused_login() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    UPDATE logins SET credentials = NULL, refusal = NULL, refused_at = NULL WHERE destination_id = NEW.id AND refusal IS NOT NULL;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION forget_refused_login IS 'Allows a new login when a person resumes the destination, or when another of our sessions turns out to have caused the refusal.';
+REVOKE ALL ON FUNCTION forget_refused_login FROM PUBLIC;
+
+CREATE TRIGGER forget_refused_login AFTER UPDATE OF attention_since, one_session_until ON destinations
+FOR EACH ROW WHEN (NEW.attention_since IS NULL) EXECUTE FUNCTION forget_refused_login();

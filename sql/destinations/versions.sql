@@ -1,0 +1,193 @@
+-- One version of a destination is in force, and a host with older files does not bring an older one back.
+
+CREATE FUNCTION add_version(version jsonb) RETURNS destination_versions LANGUAGE sql
+BEGIN ATOMIC
+    INSERT INTO destination_versions (destination_id, digest, revision, query_digest, parameters, description,
+                                      required_parameters, typed_parameters)
+    SELECT destination_id, digest, revision, query_digest, parameters, description, required_parameters, typed_parameters
+    FROM jsonb_populate_record(NULL::destination_versions, version) ON CONFLICT DO NOTHING;
+    UPDATE destination_versions SET receiver = version ->> 'receiver'
+    WHERE destination_id = (version ->> 'destination_id')::uuid AND digest = version ->> 'digest' AND receiver IS NULL;
+    SELECT * FROM destination_versions
+    WHERE destination_id = (version ->> 'destination_id')::uuid AND digest = version ->> 'digest';
+END;
+COMMENT ON FUNCTION add_version IS 'Records a version unless it is known, and returns its row.';
+REVOKE ALL ON FUNCTION add_version FROM PUBLIC;
+
+CREATE FUNCTION describe_changes(before jsonb, after jsonb) RETURNS text LANGUAGE sql IMMUTABLE
+    RETURN (SELECT string_agg(CASE WHEN earlier.value IS NULL THEN format('%s added: %s', key, later.value)
+                                   WHEN later.value IS NULL THEN format('%s removed (it was %s)', key, earlier.value)
+                                   ELSE format('%s changed from %s to %s', key, earlier.value, later.value) END,
+                              '; ' ORDER BY key)
+            FROM jsonb_each_text(before) AS earlier FULL JOIN jsonb_each_text(after) AS later USING (key)
+            WHERE earlier.value IS DISTINCT FROM later.value);
+COMMENT ON FUNCTION describe_changes IS 'Says in words how the descriptions of two versions differ.';
+
+CREATE FUNCTION audit_version(own_host text, destination uuid, what text, reason text) RETURNS void LANGUAGE sql
+BEGIN ATOMIC
+    INSERT INTO audit (tenant_id, actor, action, target, detail, origin, outcome)
+    SELECT tenant_id, 'host ' || own_host, what, id::text, jsonb_build_object('reason', reason),
+           format('%s, login %s', coalesce(host(inet_client_addr()), 'local socket'), session_user), 'Done'
+    FROM destinations WHERE id = destination;
+END;
+COMMENT ON FUNCTION audit_version IS 'Writes an entry of the audit about a change in a host''s partners directory.';
+REVOKE ALL ON FUNCTION audit_version FROM PUBLIC;
+
+CREATE FUNCTION is_still_served(served served_versions) RETURNS boolean LANGUAGE sql STABLE
+    RETURN coalesce((SELECT stopped_at IS NULL AND seen_at > statement_timestamp() - interval '30 seconds'
+                     FROM hosts WHERE id = served.host_id),
+                    served.recorded_at > statement_timestamp() - interval '30 seconds');
+COMMENT ON FUNCTION is_still_served IS 'True if the host has not stopped, and gave a sign of life in the last 30 seconds.';
+
+CREATE FUNCTION may_take_effect(own_host text, own_directory text, occasion text, destination uuid, own_revision integer, own_digest text) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    in_force public.destination_versions;
+BEGIN
+    SELECT * INTO in_force FROM public.destination_versions WHERE destination_id = destination AND in_force_since IS NOT NULL;
+    IF NOT FOUND OR in_force.digest = own_digest OR own_revision > in_force.revision THEN
+        RETURN true;
+    END IF;
+    IF own_revision = in_force.revision AND (occasion = 'edit' OR in_force.chosen_at < (
+            SELECT chosen_at FROM public.destination_versions WHERE destination_id = destination AND digest = own_digest AND was_edited)) THEN
+        RETURN true;
+    END IF;
+    -- This version may be an outdated one, so it takes effect only if it takes nothing away from another host.
+    -- An earlier version without a row_key would send every row again, so it does not return just because it is the last one served.
+    IF occasion <> 'edit' AND EXISTS (SELECT FROM jsonb_object_keys(in_force.description) AS key WHERE key LIKE 'queries.%.row_key')
+       AND EXISTS (SELECT FROM public.destination_versions
+                   WHERE destination_id = destination AND digest = own_digest
+                     AND NOT EXISTS (SELECT FROM jsonb_object_keys(description) AS key WHERE key LIKE 'queries.%.row_key')) THEN
+        RETURN false;
+    END IF;
+    RETURN NOT EXISTS (
+        SELECT FROM public.served_versions AS other LEFT JOIN public.hosts AS process ON process.id = other.host_id
+        WHERE other.destination_id = destination AND other.digest = in_force.digest AND other.host_id <> own_host
+          AND CASE occasion
+                  -- A process that read the same directory was killed, or is about to see the same edit.
+                  WHEN 'start' THEN public.is_still_served(other) AND other.directory <> own_directory
+                  WHEN 'edit' THEN public.is_still_served(other)
+                  -- A host that has just stopped may be restarting. After an outage, a silent one has had no time to report.
+                  ELSE public.is_still_served(other) OR process.stopped_at > statement_timestamp() - interval '30 seconds'
+                       OR (occasion = 'reconnected' AND process.stopped_at IS NULL) END);
+END $$;
+COMMENT ON FUNCTION may_take_effect IS 'Decides whether a host''s version of a destination replaces the one in force. The occasion is start, edit, comparison or reconnected.';
+
+CREATE FUNCTION put_version_in_force(own_host text, own_directory text, occasion text, version jsonb,
+                                     OUT changes text, OUT removed text[])
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own destination_versions := add_version(version);
+    former destination_versions;
+    -- The files changed under this host, or since the last process that read its directory.
+    is_edit boolean := occasion = 'edit' OR (occasion = 'start' AND EXISTS (
+        SELECT FROM served_versions WHERE destination_id = own.destination_id AND directory = own_directory AND digest <> own.digest));
+BEGIN
+    removed := '{}';
+    IF own.in_force_since IS NOT NULL THEN
+        PERFORM follow_receiver(own, own);
+        RETURN;
+    END IF;
+    UPDATE destination_versions SET in_force_since = NULL
+    WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL RETURNING * INTO former;
+    -- An older version that only fills in for absent hosts stays older, so that they take over again when they return.
+    UPDATE destination_versions
+    SET in_force_since = clock_timestamp(), was_edited = was_edited OR is_edit,
+        chosen_at = CASE WHEN chosen_at IS NULL OR is_edit THEN clock_timestamp() ELSE chosen_at END
+    WHERE destination_id = own.destination_id AND digest = own.digest;
+    PERFORM follow_receiver(own, former);
+
+    -- The row in destinations keeps the highest revision, so its trigger does not see the schedules of a lower one.
+    PERFORM follow_schedules(own.destination_id, version -> 'schedules');
+    -- A schedule that a newer version had removed must not come back merely because that version's hosts are away. Other
+    -- schedules may have exported its rows since, so it waits for a person, as it does after a restore.
+    UPDATE schedules SET known_system = 0
+    WHERE destination_id = own.destination_id AND returned_at = transaction_timestamp()
+      AND (SELECT chosen_at FROM destination_versions WHERE destination_id = own.destination_id AND digest = own.digest) < former.chosen_at;
+    removed := ARRAY(SELECT name FROM removed_schedules
+                     WHERE destination_id = own.destination_id AND removed_at = transaction_timestamp() ORDER BY name);
+
+    -- Jobs and open periods from before the upgrade belong to the revision that the database had then.
+    IF own.revision = (SELECT revision FROM destinations WHERE id = own.destination_id) THEN
+        UPDATE scheduled_jobs SET query_digest = own.query_digest
+        WHERE destination_id = own.destination_id AND query_digest IS NULL AND coalesce(revision_at_upgrade = own.revision, true);
+        UPDATE open_periods SET query_digest = own.query_digest WHERE destination_id = own.destination_id AND query_digest IS NULL;
+    END IF;
+
+    IF former.digest IS NULL THEN
+        PERFORM audit_version(own_host, own.destination_id, 'destination.register', describe_changes('{}', (
+            SELECT jsonb_object_agg(key, value) FROM jsonb_each(own.description)
+            WHERE key NOT LIKE 'partner.toml.%' OR key = 'partner.toml.revision')));
+    ELSE
+        changes := coalesce(describe_changes(former.description, own.description), 'the files were rearranged');
+        PERFORM audit_version(own_host, own.destination_id, 'destination.change', changes);
+    END IF;
+END $$;
+COMMENT ON FUNCTION put_version_in_force IS 'Makes a version the one in force, and writes what changed to the audit. It returns that text and the schedules that were removed.';
+REVOKE ALL ON FUNCTION put_version_in_force FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION put_version_in_force TO waybill_worker;
+
+CREATE FUNCTION record_served_version(own_host text, own_directory text, version jsonb) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own destination_versions;
+BEGIN
+    -- A host without a worker cannot register a destination, and may see it first.
+    IF NOT EXISTS (SELECT FROM destinations WHERE id = (version ->> 'destination_id')::uuid) THEN
+        RETURN false;
+    END IF;
+    own := add_version(version);
+    INSERT INTO served_versions AS served (destination_id, host_id, digest, directory)
+    VALUES (own.destination_id, own_host, own.digest, own_directory)
+    ON CONFLICT (destination_id, host_id) DO UPDATE
+    SET digest = excluded.digest, directory = excluded.directory, recorded_at = excluded.recorded_at
+    WHERE served.digest <> excluded.digest;
+    -- A worker delivers with what it serves, even if that is not in force.
+    IF FOUND AND own.in_force_since IS NULL AND session_user = 'waybill_worker' THEN
+        PERFORM audit_version(own_host, own.destination_id, 'destination.serve_other_version',
+                              describe_changes(description, own.description))
+        FROM destination_versions WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL;
+    END IF;
+    DELETE FROM served_versions WHERE (destination_id, host_id) IN (
+        SELECT destination_id, host_id FROM served_versions AS ended
+        WHERE destination_id = own.destination_id AND host_id <> own_host AND NOT is_still_served(ended)
+          AND (directory = own_directory
+               OR coalesce((SELECT seen_at FROM hosts WHERE id = host_id), recorded_at) < clock_timestamp() - interval '1 day')
+        FOR UPDATE SKIP LOCKED);
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION record_served_version IS 'Records which version a host serves, and forgets hosts that have ended. False if the destination is not registered.';
+REVOKE ALL ON FUNCTION record_served_version FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION record_served_version TO waybill_recovery, waybill_worker;
+
+CREATE FUNCTION withdraw_served_versions(own_host text, withdrawn uuid[]) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    destination uuid;
+BEGIN
+    FOR destination IN
+        DELETE FROM served_versions WHERE host_id = own_host AND destination_id = ANY (withdrawn) RETURNING destination_id
+    LOOP
+        PERFORM audit_version(own_host, destination, 'destination.withdraw', 'this host no longer has a bundle that serves the destination');
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION withdraw_served_versions IS 'Records that a running host no longer serves these destinations.';
+REVOKE ALL ON FUNCTION withdraw_served_versions FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION withdraw_served_versions TO waybill_recovery, waybill_worker;
+
+CREATE FUNCTION follow_rules() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    -- The backup may be older than the rule, so a counter that appears during a hold is not known either.
+    INSERT INTO serial_numbers (destination_id, known_system, known_timeline)
+    SELECT NEW.id, CASE WHEN may_have_forgotten_rules(NEW.id) THEN 0 ELSE system END, timeline FROM database_history()
+    WHERE NEW.rules ? 'serial' ON CONFLICT DO NOTHING;
+    PERFORM follow_schedules(NEW.id, NEW.rules -> 'schedules');
+    IF OLD.rules ? 'in_order' AND NOT NEW.rules ? 'in_order' THEN
+        PERFORM wake_next(NEW.id);
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION follow_rules IS 'Keeps a row for each schedule and counter that a destination''s rules have.';
+
+CREATE TRIGGER follow_rules AFTER INSERT OR UPDATE OF rules ON destinations FOR EACH ROW EXECUTE FUNCTION follow_rules();

@@ -1,0 +1,90 @@
+-- An event commits with the change that it reports.
+
+CREATE FUNCTION announce(what text, tenant uuid, destination uuid, job uuid, about jsonb) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    event bigint;
+BEGIN
+    INSERT INTO events (type, tenant_id, destination_id, job_id, detail)
+    VALUES (what, tenant, destination, job, about) RETURNING id INTO event;
+    PERFORM add_to_channel(event, kind || ':' || name) FROM webhooks WHERE what = ANY (types) AND coalesce(tenant_id, tenant) = tenant;
+END $$;
+COMMENT ON FUNCTION announce IS 'Writes an event, and an outbox row for each webhook that gets it.';
+REVOKE ALL ON FUNCTION announce FROM PUBLIC;
+
+CREATE FUNCTION announce_job() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    PERFORM announce(
+        CASE WHEN NEW.status IN ('Queued', 'Running', 'Delivering') THEN 'job.' || lower(NEW.status)
+             WHEN NEW.status = 'OutcomeUnknown' THEN 'job.outcome_unknown'
+             ELSE 'job.ended' END,
+        NEW.tenant_id, NEW.destination_id, NEW.id,
+        jsonb_strip_nulls(jsonb_build_object(
+            'status', NEW.status, 'failure_reason', NEW.failure_reason, 'delivery_key', NEW.delivery_key,
+            'member_of', NEW.member_of, 'resends', NEW.resends,
+            'awaits_standing_order', CASE WHEN NEW.status = 'Failed' THEN awaits_standing_order(NEW) END)));
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION announce_job IS 'Announces the new state of a job.';
+
+CREATE TRIGGER announce_insert AFTER INSERT ON export_jobs FOR EACH ROW EXECUTE FUNCTION announce_job();
+
+CREATE TRIGGER announce_update AFTER UPDATE OF status ON export_jobs
+    FOR EACH ROW WHEN (NEW.status <> OLD.status) EXECUTE FUNCTION announce_job();
+
+CREATE FUNCTION announce_attention() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    PERFORM announce('destination.needs_attention', NEW.tenant_id, NEW.id, NULL, jsonb_build_object('why', NEW.attention_why));
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION announce_attention IS 'Announces that a destination waits for a person.';
+
+CREATE TRIGGER announce_update AFTER UPDATE OF attention_since ON destinations
+    FOR EACH ROW WHEN (OLD.attention_since IS NULL AND NEW.attention_since IS NOT NULL) EXECUTE FUNCTION announce_attention();
+
+CREATE FUNCTION announce_contradiction(job uuid, why text) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    PERFORM announce('job.contradicted', tenant_id, destination_id, id,
+                     jsonb_build_object('status', status, 'delivery_key', delivery_key, 'why', why))
+    FROM export_jobs WHERE id = job;
+    RETURN FOUND;
+END $$;
+COMMENT ON FUNCTION announce_contradiction IS 'Announces that evidence speaks against a recorded outcome.';
+REVOKE ALL ON FUNCTION announce_contradiction FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION announce_contradiction TO waybill_reconciler;
+
+CREATE FUNCTION announce_replacement() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    PERFORM announce_wait_for_approval(NEW.id);
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION announce_replacement IS 'Announces a replacement whose kept file must be approved again.';
+
+CREATE TRIGGER announce_replacement AFTER INSERT ON export_jobs FOR EACH ROW
+    WHEN (NEW.replaces_job_id IS NOT NULL) EXECUTE FUNCTION announce_replacement();
+
+CREATE FUNCTION announce_wait_for_approval(named uuid) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM announce('job.awaits_approval', job.tenant_id, job.destination_id, job.id,
+                     jsonb_build_object('status', 'Queued', 'delivery_key', job.delivery_key))
+    FROM export_jobs AS job JOIN kept_files AS kept ON kept.job_id = job.id WHERE job.id = named AND awaits_approval(kept);
+END $$;
+COMMENT ON FUNCTION announce_wait_for_approval IS 'Announces a job if its file needs an approval.';
+REVOKE ALL ON FUNCTION announce_wait_for_approval FROM PUBLIC;
+
+CREATE VIEW event_data AS
+SELECT event.id, event.position, event.tenant_id, event.type, event.recorded_at,
+       CASE WHEN caller_is_0_3_0()
+            THEN regexp_replace(replace(event.detail::text, '"state": "rows_owed"', '"state": "failed"'),
+                                '"(state|outcome)": "rows_settled"', '"\1": "dismissed"', 'g')::jsonb
+            ELSE event.detail END || jsonb_build_object(
+           'tenant', event.tenant_id, 'destination', event.destination_id, 'job', event.job_id,
+           'destination_name', (SELECT name FROM destinations WHERE id = event.destination_id),
+           'file', (SELECT expected_file_name FROM export_jobs WHERE id = event.job_id)) AS data
+FROM events AS event;
+COMMENT ON VIEW event_data IS 'The events as their readers get them, with the names that destination and file have now.';
+GRANT SELECT ON event_data TO waybill_api, waybill_dispatcher, waybill_reader;

@@ -1,0 +1,17 @@
+-- No job stays in the queue without a wake-up. Wake-ups are sent at least once.
+
+CREATE FUNCTION add_wakeup(job uuid, of_priority integer, ready timestamptz) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    message uuid := gen_random_uuid();
+BEGIN
+    INSERT INTO public.outbox (message_id, kind, job_id, created_at) VALUES (message, 'ExportReady', job, clock_timestamp());
+    INSERT INTO public.outbox_claims (message_id, priority, ready_at) VALUES (message, of_priority, ready);
+END $$;
+COMMENT ON FUNCTION add_wakeup IS 'Adds a wake-up for a job to the outbox, with the rights of its caller. Nothing else writes one.';
+
+CREATE FUNCTION wake_job(job uuid) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM add_wakeup(id, priority, clock_timestamp()) FROM export_jobs WHERE id = job;
+END $$;
+COMMENT ON FUNCTION wake_job IS 'Wakes a job now, with its priority.';
+REVOKE ALL ON FUNCTION wake_job FROM PUBLIC;

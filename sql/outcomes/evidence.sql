@@ -1,0 +1,35 @@
+-- Evidence settles an outcome only if it can be about no other job.
+
+CREATE FUNCTION evidence_is_unambiguous(job export_jobs, evidence_kind text) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN CASE evidence_kind
+        WHEN 'attempt' THEN true
+        WHEN 'content' THEN NOT EXISTS (
+            SELECT FROM public.export_jobs AS other
+            WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND other.id <> job.id
+              AND other.expected_file_sha256 = job.expected_file_sha256 AND public.may_have_arrived(other))
+        WHEN 'listing' THEN NOT EXISTS (
+            SELECT FROM public.export_jobs AS other
+            WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND other.id <> job.id
+              AND public.may_have_arrived(other))
+        ELSE false END;
+END $$;
+COMMENT ON FUNCTION evidence_is_unambiguous IS 'True if evidence of this kind cannot be about another job of the delivery key. Evidence that names the attempt (attempt) never can. A checksum (content) can if another job may have arrived with the same content, and a listing (listing) can if any other job may have arrived.';
+
+CREATE FUNCTION place_look() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    NEW.destination_id := (SELECT destination_id FROM public.export_jobs WHERE id = NEW.job_id);
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION place_look IS 'Copies the job''s destination into a new look.';
+
+CREATE TRIGGER place BEFORE INSERT ON looks FOR EACH ROW EXECUTE FUNCTION place_look();
+
+CREATE VIEW unclear_answers AS
+SELECT DISTINCT ON (look.destination_id, subject) 'unclear_answer' AS kind, look.destination_id, look.job_id, subject
+FROM looks AS look, jsonb_array_elements_text(look.last_found -> 'not_understood') AS subject
+WHERE look.last_found ? 'not_understood'
+  AND (look.ended_at IS NULL OR look.ended_at > statement_timestamp() - interval '7 days')
+ORDER BY look.destination_id, subject, look.job_id DESC;
+COMMENT ON VIEW unclear_answers IS 'Files that fit the pattern of the partner''s answers and count for no delivery, each once, with the newest job whose latest look saw it. A file leaves the view when the looks no longer find it, or a week after the last look.';
+GRANT SELECT ON unclear_answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;

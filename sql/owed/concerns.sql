@@ -1,0 +1,111 @@
+-- Whatever waits for a person is listed for the doctor and the metrics.
+
+CREATE VIEW waiting_for_people AS
+SELECT 'small_export'::text AS kind, job.destination_id, job.id AS job_id, job.delivery_key AS subject
+FROM small_exports AS small JOIN export_jobs AS job ON job.id = small.job_id AND job.version = small.version
+WHERE job.status = 'Queued' AND NOT small.skip AND small.approved_by IS NULL
+UNION ALL
+SELECT 'order_blocked', job.destination_id, job.id, job.delivery_key
+FROM export_jobs AS job
+WHERE job.id = ANY (ARRAY(SELECT turn_holder(id) FROM destinations WHERE rules ? 'in_order'))
+  AND job.status NOT IN ('Queued', 'Running', 'Delivering')
+UNION ALL
+SELECT 'serial_held', destination_id, NULL, 'serial numbers' FROM serial_numbers WHERE serial_is_held(destination_id)
+UNION ALL
+SELECT 'schedule_stuck', destination_id, NULL, name
+FROM schedules, database_history() AS here
+WHERE problem IS NOT NULL
+   OR CASE WHEN known_system <> here.system OR known_timeline <> here.timeline THEN NOT history_is_known(NULL, known_system, known_timeline, true) END
+UNION ALL
+SELECT 'approval', job.destination_id, job.id, job.delivery_key
+FROM export_jobs AS job JOIN kept_files AS kept ON kept.job_id = job.id
+WHERE job.status = 'Queued' AND (job.member_of IS NULL OR job.replaces_job_id IS NOT NULL) AND awaits_approval(kept);
+COMMENT ON VIEW waiting_for_people IS 'What does not go on until a person acts.';
+GRANT SELECT ON waiting_for_people TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+
+CREATE VIEW concerns AS
+SELECT * FROM waiting_for_people
+UNION ALL
+SELECT 'unknown_outcomes', destination_id, id, delivery_key FROM export_jobs WHERE status = 'OutcomeUnknown'
+UNION ALL
+SELECT 'needs_attention', id, NULL, name FROM destinations WHERE enabled AND attention_since IS NOT NULL;
+COMMENT ON VIEW concerns IS 'What waits for people, with unknown outcomes and broken destinations.';
+GRANT SELECT ON concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+
+-- Hosts of 0.3.0 read the parts of this view by their names.
+CREATE VIEW open_concerns AS
+SELECT kind, destination_id, job_id, subject,
+       (SELECT attention_why FROM destinations WHERE id = destination_id AND kind = 'needs_attention') AS why, NULL::uuid AS answer_id
+FROM (TABLE concerns UNION ALL TABLE awaited_statements UNION ALL TABLE unclear_answers) AS concern
+-- What a standing order is about to replace needs no person.
+WHERE kind <> 'order_blocked'
+   OR NOT EXISTS (SELECT FROM export_jobs AS job, standing_order_outlook(job) AS outlook WHERE job.id = job_id AND outlook.verdict = 'due')
+UNION ALL
+SELECT kind, destination_id, job_id, subject, why, NULL FROM long_name_waits
+UNION ALL
+SELECT kind, destination_id, job_id, subject, (SELECT problem FROM answers WHERE id = answer_id), answer_id FROM answer_troubles
+UNION ALL
+SELECT kind, destination, NULL, subject, why, NULL FROM row_findings() WHERE is_concern;
+COMMENT ON VIEW open_concerns IS 'Everything that needs a person, apart from the problems of single files.';
+GRANT SELECT ON open_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+
+CREATE FUNCTION installation_health() RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    moment timestamptz := clock_timestamp();
+BEGIN
+    RETURN jsonb_build_object(
+        'held', installation_is_held(),
+        'unsafe_settings', ARRAY(SELECT name FROM unnest('{fsync,full_page_writes,autovacuum}'::text[]) AS name
+                                 WHERE NOT current_setting(name)::boolean),
+        -- An administrator may have made only the reader's login read-only.
+        'is_read_only', EXISTS (SELECT FROM pg_settings WHERE name = 'default_transaction_read_only' AND setting = 'on'
+                                                          AND source NOT IN ('user', 'database user', 'client', 'session')),
+        'expiring_tokens', ARRAY(
+            SELECT format('%s (%s) %s at %sZ', name, left(id::text, 8), CASE WHEN expires_at < moment THEN 'ended' ELSE 'ends' END,
+                          to_char(expires_at AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS'))
+            FROM api_tokens AS token
+            WHERE kind = 'token' AND revoked_at IS NULL AND last_used_at IS NOT NULL AND expires_at < moment + interval '14 days'
+              AND NOT EXISTS (SELECT FROM api_tokens AS successor
+                              WHERE successor.kind = 'token' AND successor.name = token.name
+                                AND jsonb_path_query_array(successor.grants, '$[*].tenant') @> jsonb_path_query_array(token.grants, '$[*].tenant')
+                                AND successor.expires_at > token.expires_at AND successor.last_used_at > token.last_used_at)),
+        'refused_recipients', ARRAY(SELECT format('%s of the channel %s: %s', key, name, replace(value, ': ', ', '))
+                                    FROM webhooks, jsonb_each_text(refused_recipients) WHERE types <> '{}'),
+        'destinations', ARRAY(
+            SELECT to_jsonb(jobs) || jsonb_build_object(
+                       'id', id, 'name', name, 'tenant', coalesce(tenant_name, tenant_id::text), 'enabled', enabled,
+                       'attention_why', attention_why, 'paused', pause_failures > 0,
+                       'has_windows', rules @? '$.window[0]')
+            FROM destinations, LATERAL (
+                SELECT count(*) FILTER (WHERE status = 'Queued') AS queued,
+                       count(*) FILTER (WHERE status = 'Running') AS running,
+                       count(*) FILTER (WHERE status = 'Delivering') AS delivering,
+                       count(*) FILTER (WHERE status = 'OutcomeUnknown') AS unknown,
+                       count(*) FILTER (WHERE status = 'Queued' AND sweep_count >= 3) AS swept_often,
+                       (array_agg(id ORDER BY greatest(created_at, not_before)) FILTER (WHERE status = 'Queued'))[1] AS oldest_queued_job,
+                       greatest(0, extract(epoch FROM moment - min(greatest(created_at, not_before))
+                                                               FILTER (WHERE status = 'Queued')))::integer AS oldest_queued_seconds
+                FROM export_jobs
+                WHERE destination_id = destinations.id AND status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')) AS jobs
+            ORDER BY name),
+        'channels', ARRAY(
+            SELECT to_jsonb(live) || jsonb_build_object(
+                       'name', known.name,
+                       'dead', (SELECT count(*) FROM outbox_claims WHERE channel = known.name AND dead_lettered_at IS NOT NULL),
+                       'reclaimed', (SELECT count(*) FROM outbox_claims
+                                     WHERE channel = known.name AND claims - failures > 1 AND ready_at > moment - interval '1 hour'))
+            FROM (SELECT 'broker' AS name UNION ALL SELECT kind || ':' || name FROM webhooks WHERE types <> '{}') AS known, LATERAL (
+                SELECT count(*) FILTER (WHERE ready_at <= moment) AS ready,
+                       count(*) FILTER (WHERE failures > 0) AS retrying,
+                       count(*) FILTER (WHERE expires_at < moment) AS expired,
+                       greatest(0, extract(epoch FROM moment - min(ready_at)))::integer AS oldest_ready_seconds,
+                       -- A receiver that keeps asking to wait causes no failure, and its entries are never ready for long.
+                       greatest(0, extract(epoch FROM moment - min(
+                           CASE WHEN channel <> 'broker' THEN (SELECT created_at FROM outbox WHERE message_id = outbox_claims.message_id) END
+                       )))::integer AS oldest_unsent_seconds
+                FROM outbox_claims WHERE channel = known.name AND finished_at IS NULL AND dead_lettered_at IS NULL) AS live));
+END $$;
+COMMENT ON FUNCTION installation_health IS 'Counts of what is under way or stuck. It reads nothing that has ended well.';
+REVOKE ALL ON FUNCTION installation_health FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION installation_health TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;

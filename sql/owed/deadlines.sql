@@ -1,0 +1,135 @@
+-- A file that is due and has not arrived by its deadline is reported, also if nobody made a job for it.
+
+CREATE FUNCTION judge_deadlines() RETURNS SETOF uuid
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    job record;
+BEGIN
+    FOR job IN
+        UPDATE deliveries AS key
+        SET deadline_missed = is_owed(key) OR EXISTS (
+            SELECT FROM export_jobs WHERE tenant_id = key.tenant_id AND delivery_key = key.delivery_key AND publish_intended_at > key.deadline)
+        FROM export_jobs AS original
+        WHERE original.id = key.original_job_id AND (key.tenant_id, key.delivery_key) IN (
+            SELECT tenant_id, delivery_key FROM deliveries WHERE deadline <= statement_timestamp() AND deadline_missed IS NULL
+            LIMIT 500 FOR NO KEY UPDATE SKIP LOCKED)
+        RETURNING original.*, key.deadline_missed
+    LOOP
+        CONTINUE WHEN NOT job.deadline_missed;
+        PERFORM announce('job.deadline_missed', job.tenant_id, job.destination_id, job.id,
+                         jsonb_build_object('status', job.status, 'delivery_key', job.delivery_key));
+        RETURN NEXT job.id;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION judge_deadlines IS 'Announces each missed deadline once, and returns those jobs.';
+REVOKE ALL ON FUNCTION judge_deadlines FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION judge_deadlines TO waybill_recovery;
+
+CREATE FUNCTION follow_expected_files(destination uuid, wanted jsonb) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    IF wanted IS NULL THEN
+        DELETE FROM expected_files WHERE destination_id = destination;
+        RETURN;
+    END IF;
+    INSERT INTO expected_files AS known (destination_id, definition) VALUES (destination, wanted)
+    ON CONFLICT (destination_id) DO UPDATE SET definition = wanted, since = excluded.since, due_at = NULL, counts_from = NULL
+    WHERE known.definition <> wanted;
+END $$;
+COMMENT ON FUNCTION follow_expected_files IS 'Records what the version in force expects. Changed times apply from now on.';
+REVOKE ALL ON FUNCTION follow_expected_files FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION follow_expected_files TO waybill_worker;
+
+CREATE FUNCTION expected_delivery(destination uuid, later_than timestamptz, until timestamptz, due timestamptz) RETURNS text
+LANGUAGE sql STABLE AS $$
+    SELECT delivery_key
+    FROM (SELECT * FROM public.export_jobs
+          WHERE destination_id = destination AND created_at > later_than AND created_at <= until AND occurrence IS NULL AND not_before IS NULL
+          UNION ALL
+          SELECT * FROM public.export_jobs
+          WHERE tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND destination_id = destination
+            AND (occurrence IS NOT NULL OR not_before IS NOT NULL)
+            AND coalesce(occurrence, greatest(created_at, not_before)) > later_than
+            AND coalesce(occurrence, greatest(created_at, not_before)) <= until
+          UNION ALL
+          SELECT one.* FROM public.deliveries JOIN public.export_jobs AS one ON one.id = original_job_id
+          WHERE deliveries.tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND deadline = due
+            AND destination_id = destination) AS job
+    WHERE replaces_job_id IS NULL AND member_of IS NULL AND resends IS NULL AND status NOT IN ('Canceled', 'Stopped')
+      -- A job that was due before this time began is an earlier file.
+      AND NOT EXISTS (SELECT FROM public.deliveries
+                      WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND deadline <= later_than)
+    ORDER BY created_at LIMIT 1
+$$;
+COMMENT ON FUNCTION expected_delivery IS 'The key of the delivery that counts as an expected file: the first that starts in this time, or has the due time as its deadline, and was not canceled.';
+GRANT EXECUTE ON FUNCTION expected_delivery TO waybill_api, waybill_reader, waybill_recovery;
+
+CREATE FUNCTION give_deadline(destination uuid, key text, due timestamptz) RETURNS void
+LANGUAGE sql AS $$
+    UPDATE public.deliveries SET deadline = due
+    WHERE tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND delivery_key = key
+      AND deadline_missed IS NULL AND coalesce(deadline > due, true)
+$$;
+COMMENT ON FUNCTION give_deadline IS 'Makes the due time of an expected file the deadline of its delivery, unless that has an earlier one.';
+REVOKE ALL ON FUNCTION give_deadline FROM PUBLIC;
+
+CREATE FUNCTION match_expected_files() RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    missing record;
+BEGIN
+    -- One host at a time, because each locks several deliveries.
+    IF NOT pg_try_advisory_xact_lock(hashtextextended('waybill expected files', 0)) THEN
+        RETURN;
+    END IF;
+    PERFORM give_deadline(destination_id, key, due_at)
+    FROM expected_files, expected_delivery(destination_id, counts_from, due_at, due_at) AS key
+    WHERE key IS NOT NULL;
+    FOR missing IN
+        SELECT problems.*, key FROM problems, expected_delivery(destination_id, counts_from, counts_until, due_at) AS key
+        WHERE delivery_key IS NULL AND closed_at IS NULL AND key IS NOT NULL
+        FOR UPDATE OF problems SKIP LOCKED
+    LOOP
+        PERFORM give_deadline(missing.destination_id, missing.key, missing.due_at);
+        -- The problem goes on as that of the late delivery, so that it ends only when the file has arrived.
+        DELETE FROM problems WHERE id = missing.id;
+        INSERT INTO problems AS known (id, tenant_id, destination_id, delivery_key, due_at, opened_at, state, why, incidents)
+        VALUES (missing.id, missing.tenant_id, missing.destination_id, missing.key, missing.due_at, missing.opened_at, missing.state,
+                missing.why, missing.incidents)
+        ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL
+        DO UPDATE SET incidents = known.incidents || excluded.incidents, why = coalesce(known.why, excluded.why);
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION match_expected_files IS 'Ties each expected file that is coming or missing to the job that has been created for it.';
+REVOKE ALL ON FUNCTION match_expected_files FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION match_expected_files TO waybill_recovery;
+
+CREATE FUNCTION advance_expected_file(destination uuid, seen_definition jsonb, seen_due timestamptz, next_due timestamptz, next_from timestamptz)
+RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    passed expected_files;
+    key text;
+BEGIN
+    SELECT * INTO passed FROM expected_files
+    WHERE destination_id = destination AND definition = seen_definition AND due_at IS NOT DISTINCT FROM seen_due
+      AND coalesce(due_at <= clock_timestamp(), true) AND NOT installation_is_held()
+    FOR UPDATE;
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    UPDATE expected_files SET since = coalesce(due_at, since), due_at = next_due, counts_from = next_from WHERE destination_id = destination;
+    IF passed.due_at IS NULL THEN
+        RETURN;
+    END IF;
+    key := expected_delivery(destination, passed.counts_from, next_from, passed.due_at);
+    IF key IS NOT NULL THEN
+        PERFORM give_deadline(destination, key, passed.due_at);
+    ELSE
+        INSERT INTO problems (tenant_id, destination_id, due_at, counts_from, counts_until)
+        SELECT tenant_id, id, passed.due_at, passed.counts_from, next_from FROM destinations WHERE id = destination AND enabled;
+    END IF;
+END $$;
+COMMENT ON FUNCTION advance_expected_file IS 'Moves on to the next expected file, once for all hosts. If the file that was due has no job, that opens a problem, except at a disabled destination.';
+REVOKE ALL ON FUNCTION advance_expected_file FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION advance_expected_file TO waybill_recovery;

@@ -1,0 +1,248 @@
+-- Problems and findings with one cause make one message to each channel, and another when they end.
+
+CREATE FUNCTION lock_incidents() RETURNS void
+LANGUAGE sql AS $$
+    SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('waybill incidents', 0))
+$$;
+COMMENT ON FUNCTION lock_incidents IS 'Lets one host at a time change incidents, until its transaction ends.';
+REVOKE ALL ON FUNCTION lock_incidents FROM PUBLIC;
+
+CREATE FUNCTION incident_files(incident bigint, has_ended boolean) RETURNS jsonb
+LANGUAGE sql STABLE AS $$
+    SELECT jsonb_build_object(
+               'count', count(*), 'destinations', count(DISTINCT problem.destination_id),
+               -- At the end, the files that never arrived come first.
+               'files', (array_agg(jsonb_build_object(
+                   'tenant', problem.tenant_id,
+                   'tenant_name', CASE WHEN (SELECT count(DISTINCT tenant_id) > 1 FROM public.destinations)
+                                       THEN coalesce(destinations.tenant_name, problem.tenant_id::text) END,
+                   'destination', problem.destination_id, 'destination_name', destinations.name, 'job', job.id,
+                   'delivery_key', problem.delivery_key, 'file', job.expected_file_name, 'outcome', problem.closed_as)
+                   ORDER BY problem.closed_as = 'delivered', problem.opened_at))[:10])
+    FROM public.problems AS problem
+    JOIN public.destinations ON destinations.id = problem.destination_id
+    LEFT JOIN public.export_jobs AS job ON job.id = problem.job_id
+    WHERE problem.incidents @> ARRAY[incident] AND (has_ended OR problem.closed_at IS NULL)
+$$;
+COMMENT ON FUNCTION incident_files IS 'Counts the problems of an incident for its event, and names the first ten.';
+REVOKE ALL ON FUNCTION incident_files FROM PUBLIC;
+
+CREATE FUNCTION record_findings(all_found jsonb) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    present findings[] := ARRAY(
+        SELECT DISTINCT ON ("check", subject) ("check", subject, finding, advice, NULL)::findings
+        FROM jsonb_to_recordset(all_found) AS one ("check" text, subject text, finding text, advice text));
+    shrunk bigint[];
+    added record;
+    joined bigint;
+BEGIN
+    -- Such a host finds less, and would end what a newer one has just recorded.
+    IF caller_is_0_3_0() AND EXISTS (
+        SELECT FROM hosts WHERE 'upkeep' = ANY (roles) AND version !~ '^0\.[123]\.' AND stopped_at IS NULL
+                            AND seen_at > clock_timestamp() - interval '30 seconds') THEN
+        RETURN;
+    END IF;
+    PERFORM lock_incidents();
+    WITH gone AS (
+        DELETE FROM findings
+        WHERE (check_name, subject) IN (SELECT check_name, subject FROM findings EXCEPT SELECT check_name, subject FROM unnest(present))
+        RETURNING incident_id)
+    SELECT array_agg(DISTINCT incident_id) INTO shrunk FROM gone;
+    UPDATE findings AS known SET finding = changed.finding
+    FROM (SELECT check_name, subject, finding FROM unnest(present) EXCEPT SELECT check_name, subject, finding FROM findings) AS changed
+    WHERE (known.check_name, known.subject) = (changed.check_name, changed.subject);
+    FOR added IN
+        SELECT check_name, jsonb_agg(subject) AS subjects
+        FROM (SELECT check_name, subject FROM unnest(present) EXCEPT SELECT check_name, subject FROM findings) AS unknown
+        GROUP BY check_name
+    LOOP
+        -- An incident whose findings are all gone does not lend its age to a new one.
+        SELECT id INTO joined FROM incidents
+        WHERE tenant_id IS NULL AND cause = added.check_name AND announced IS NULL AND id IN (SELECT incident_id FROM findings);
+        IF NOT FOUND THEN
+            INSERT INTO incidents (cause, why) SELECT check_name, advice FROM unnest(present) WHERE check_name = added.check_name LIMIT 1
+            RETURNING id INTO joined;
+        END IF;
+        INSERT INTO findings SELECT check_name, subject, finding, advice, joined FROM unnest(present) WHERE check_name = added.check_name
+        ON CONFLICT DO NOTHING;
+        -- "Ends tomorrow" that turns into "has ended" is no reason for an all-clear.
+        UPDATE incidents SET successor_id = joined, announced = jsonb_set(announced, '{subjects}', (announced -> 'subjects') || added.subjects)
+        WHERE (id = ANY (shrunk) OR successor_id = ANY (shrunk)) AND cause = added.check_name AND announced IS NOT NULL;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION record_findings IS 'Makes these the findings on record. Each new one joins an incident of its check that is not announced yet.';
+REVOKE ALL ON FUNCTION record_findings FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION record_findings TO waybill_recovery;
+
+CREATE FUNCTION add_to_channel(event bigint, of_channel text) RETURNS uuid
+LANGUAGE plpgsql AS $$
+DECLARE
+    message uuid := gen_random_uuid();
+BEGIN
+    INSERT INTO outbox (message_id, kind, event_id, created_at) VALUES (message, 'Webhook', event, clock_timestamp());
+    INSERT INTO outbox_claims (message_id, channel, ready_at) VALUES (message, of_channel, clock_timestamp());
+    RETURN message;
+END $$;
+COMMENT ON FUNCTION add_to_channel IS 'Puts an event into the outbox for one channel, and returns the id of the entry.';
+REVOKE ALL ON FUNCTION add_to_channel FROM PUBLIC;
+
+CREATE FUNCTION announce_problem(problem uuid, seen_state text, seen_job uuid, reason text, of_cause text) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own open_problems;
+    joined bigint;
+    joint bigint;
+BEGIN
+    PERFORM lock_incidents();
+    PERFORM FROM problems WHERE id = problem FOR UPDATE;
+    SELECT * INTO own FROM open_problems
+    WHERE id = problem AND state = seen_state AND job_id IS NOT DISTINCT FROM seen_job AND NOT is_announced;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    SELECT id, joint_id INTO joined, joint FROM incidents AS incident
+    WHERE tenant_id = own.tenant_id AND cause = of_cause
+      AND (announced IS NULL
+           -- What was announced covers only the destinations that it had, and not a cause that returns after files got through.
+           OR (EXISTS (SELECT FROM problems
+                       WHERE incidents @> ARRAY[incident.id] AND destination_id = own.destination_id AND closed_at IS NULL)
+               AND (grown_at > clock_timestamp() - interval '1 hour'
+                    OR NOT EXISTS (SELECT FROM export_jobs
+                                   WHERE destination_id = own.destination_id AND created_at > incident.grown_at AND status = 'Completed'))))
+    ORDER BY id DESC LIMIT 1;
+    IF FOUND THEN
+        UPDATE incidents SET grown_at = clock_timestamp() WHERE id = joined;
+    ELSE
+        INSERT INTO incidents (tenant_id, cause, state, why) VALUES (own.tenant_id, of_cause, seen_state, reason) RETURNING id INTO joined;
+    END IF;
+    UPDATE problems SET state = seen_state, job_id = seen_job, why = reason, destination_id = own.destination_id,
+                        incidents = array_remove(array_remove(incidents, joined), joint) || array_remove(ARRAY[joint, joined], NULL)
+    WHERE id = problem;
+    PERFORM announce('problem.opened', own.tenant_id, own.destination_id, seen_job,
+                     jsonb_build_object('delivery_key', own.delivery_key, 'problem', problem, 'state', seen_state, 'why', reason));
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION announce_problem IS 'Announces a problem, if it is still as the watcher saw it, and adds it to the incident of its cause.';
+REVOKE ALL ON FUNCTION announce_problem FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION announce_problem TO waybill_recovery;
+
+CREATE FUNCTION announce_incident(what text, incident incidents, told jsonb) RETURNS bigint
+LANGUAGE plpgsql AS $$
+DECLARE
+    nobody constant uuid := '00000000-0000-0000-0000-000000000000';
+    tenant uuid := coalesce(incident.tenant_id, nobody);
+    event bigint;
+BEGIN
+    INSERT INTO events (type, tenant_id, destination_id, job_id, detail)
+    VALUES (what, tenant, coalesce((told #>> '{files,0,destination}')::uuid, nobody), (told #>> '{files,0,job}')::uuid,
+            jsonb_build_object('why', incident.why, 'incident', told - 'subjects'))
+    RETURNING id INTO event;
+    PERFORM add_to_channel(event, kind || ':' || name) FROM webhooks
+    WHERE what = ANY (types) AND coalesce(tenant_id, tenant) = tenant
+      AND CASE kind WHEN 'notify' THEN incident.joint_id IS NULL ELSE incident.tenant_id IS DISTINCT FROM nobody END;
+    RETURN event;
+END $$;
+COMMENT ON FUNCTION announce_incident IS 'Writes the event of an incident. Mail and chat get a joint incident in place of its parts, and webhooks get only the parts.';
+REVOKE ALL ON FUNCTION announce_incident FROM PUBLIC;
+
+CREATE FUNCTION announce_incidents(quiet interval, longest interval) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    nobody constant uuid := '00000000-0000-0000-0000-000000000000';
+    incident incidents;
+    told jsonb;
+    due text[];
+BEGIN
+    IF NOT EXISTS (SELECT FROM incidents) THEN
+        RETURN;
+    END IF;
+    PERFORM lock_incidents();
+    FOR incident IN
+        DELETE FROM incidents AS ended
+        WHERE NOT EXISTS (SELECT FROM problems WHERE incidents @> ARRAY[ended.id] AND closed_at IS NULL)
+          AND NOT EXISTS (SELECT FROM findings WHERE incident_id IN (ended.id, ended.successor_id))
+        RETURNING *
+    LOOP
+        CONTINUE WHEN incident.announced IS NULL;
+        told := incident.announced || jsonb_build_object('outcomes', coalesce(
+            (SELECT jsonb_object_agg(closed_as, count)
+             FROM (SELECT closed_as, count(*) FROM problems WHERE incidents @> ARRAY[incident.id] GROUP BY closed_as) AS counted),
+            (SELECT jsonb_build_object('acknowledged', count(*)) FROM acknowledged_findings
+             WHERE check_name = incident.cause AND until > clock_timestamp()
+               AND subject IN (SELECT jsonb_array_elements_text(incident.announced -> 'subjects'))
+             HAVING count(*) > 0),
+            '{}'));
+        IF incident.tenant_id IS NOT NULL THEN
+            told := told || incident_files(incident.id, true);
+        END IF;
+        PERFORM announce_incident('incident.closed', incident, told);
+    END LOOP;
+    due := ARRAY(
+        SELECT cause FROM incidents
+        -- After a restore, a file that is recorded as failed may have been delivered since.
+        WHERE announced IS NULL AND tenant_id IS NOT NULL AND NOT installation_is_held()
+        GROUP BY cause HAVING min(opened_at) <= clock_timestamp() - longest OR max(grown_at) <= clock_timestamp() - quiet);
+    WITH joint AS (
+        INSERT INTO incidents (tenant_id, cause, state, why)
+        SELECT nobody, cause, min(state), min(why) FROM incidents
+        WHERE announced IS NULL AND tenant_id <> nobody AND cause = ANY (due) GROUP BY cause HAVING count(*) > 1
+        RETURNING id, cause),
+    part AS (
+        UPDATE incidents SET joint_id = joint.id FROM joint
+        WHERE announced IS NULL AND tenant_id <> nobody AND incidents.cause = joint.cause
+        RETURNING incidents.id, joint_id)
+    UPDATE problems SET incidents = ARRAY(SELECT joint_id FROM part WHERE part.id = ANY (incidents)) || incidents
+    WHERE incidents && ARRAY(SELECT id FROM part) AND EXISTS (SELECT FROM part);
+    FOR incident IN
+        SELECT * FROM incidents
+        WHERE announced IS NULL AND CASE WHEN tenant_id IS NULL THEN opened_at <= clock_timestamp() - longest ELSE cause = ANY (due) END
+        ORDER BY id
+    LOOP
+        IF incident.tenant_id IS NULL THEN
+            SELECT jsonb_build_object('check', incident.cause, 'count', count(*), 'findings', (array_agg(finding ORDER BY finding))[:10],
+                                      'subjects', array_agg(subject))
+            INTO told FROM findings WHERE incident_id = incident.id;
+        ELSE
+            told := incident_files(incident.id, false) || jsonb_build_object('state', incident.state);
+        END IF;
+        -- Its last problem was dismissed just now.
+        CONTINUE WHEN told ->> 'count' = '0';
+        told := told || jsonb_build_object('id', incident.id);
+        UPDATE incidents SET announced = told, event_id = announce_incident('incident.opened', incident, told) WHERE id = incident.id;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION announce_incidents IS 'Announces the incidents that have ended, those whose problems have not grown for the quiet time, and all that are older than the longest time. An event about the installation has the nil id as its tenant and destination.';
+REVOKE ALL ON FUNCTION announce_incidents FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION announce_incidents TO waybill_recovery;
+
+CREATE FUNCTION tell_open_incidents() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    IF TG_OP = 'INSERT' OR OLD.types = '{}' OR OLD.kind <> 'notify' THEN
+        PERFORM lock_incidents();
+        PERFORM add_to_channel(id, 'notify:' || NEW.name)
+        FROM (SELECT id FROM events WHERE id IN (SELECT event_id FROM incidents WHERE joint_id IS NULL) ORDER BY id) AS announcement;
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION tell_open_incidents IS 'Tells a new channel of the incidents that are open. Further failures from their causes make no message, so it would never hear of them.';
+
+CREATE TRIGGER tell_open_incidents AFTER INSERT OR UPDATE ON webhooks FOR EACH ROW
+WHEN (NEW.kind = 'notify' AND NEW.types <> '{}') EXECUTE FUNCTION tell_open_incidents();
+
+CREATE FUNCTION send_test_message(of_channel text) RETURNS uuid
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    nobody constant uuid := '00000000-0000-0000-0000-000000000000';
+    event bigint;
+BEGIN
+    IF NOT EXISTS (SELECT FROM webhooks WHERE kind = 'notify' AND name = of_channel AND types <> '{}') THEN
+        RETURN NULL;
+    END IF;
+    INSERT INTO events (type, tenant_id, destination_id, detail) VALUES ('notify.test', nobody, nobody, '{}') RETURNING id INTO event;
+    RETURN add_to_channel(event, 'notify:' || of_channel);
+END $$;
+COMMENT ON FUNCTION send_test_message IS 'Puts a test message for a channel of mail or chat into the outbox. It returns null if there is no such channel.';
+REVOKE ALL ON FUNCTION send_test_message FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION send_test_message TO waybill_api;

@@ -1,0 +1,185 @@
+-- A record rests on one receiver, one source and one spelling of keys. When one of them changes, a person says what that means.
+
+CREATE FUNCTION receiver_in_force(destination uuid) RETURNS text LANGUAGE sql STABLE
+    RETURN (SELECT receiver FROM destination_versions WHERE destination_id = destination AND in_force_since IS NOT NULL);
+COMMENT ON FUNCTION receiver_in_force IS 'The account and folder to which a destination delivers now.';
+REVOKE ALL ON FUNCTION receiver_in_force FROM PUBLIC;
+
+CREATE FUNCTION has_sent_rows(of_record integer) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM row_batches AS batch WHERE record_id = of_record AND rows_taken > 0 AND NOT isempty(held) AND (
+        kind = 'skip' OR EXISTS (SELECT FROM carriers_of(batch) WHERE (job).status IN ('Running', 'Delivering') OR fate_of_rows(job) IN ('arrived', 'in_doubt'))));
+END $$;
+COMMENT ON FUNCTION has_sent_rows IS 'False while a record has no row that has left or is leaving, so that no change can make it wrong.';
+REVOKE ALL ON FUNCTION has_sent_rows FROM PUBLIC;
+
+CREATE FUNCTION former_record(known row_records, source text) RETURNS integer LANGUAGE sql STABLE
+    RETURN (SELECT max(id) FROM row_records
+            WHERE destination_id = (known).destination_id AND former_query = (known).query AND row_key = (known).row_key
+              AND receiver = receiver_in_force(destination_id) AND (source IS NULL OR source = ANY (sources)));
+COMMENT ON FUNCTION former_record IS 'The record that a query had when it last delivered to the present receiver, from this source if one is named.';
+REVOKE ALL ON FUNCTION former_record FROM PUBLIC;
+
+CREATE FUNCTION record_returned_to(known row_records) RETURNS integer LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN CASE wait_of_record(known) WHEN 'other_receiver' THEN former_record(known, NULL) WHEN 'other_source' THEN former_record(known, known.question_about) END;
+END $$;
+COMMENT ON FUNCTION record_returned_to IS 'The former record that goes on after either answer, because the change is a return to its receiver or source.';
+REVOKE ALL ON FUNCTION record_returned_to FROM PUBLIC;
+
+CREATE FUNCTION follow_receiver(own destination_versions, former destination_versions) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    earlier uuid;
+BEGIN
+    UPDATE row_records AS known SET receiver = own.receiver
+    WHERE destination_id = own.destination_id AND retired_at IS NULL
+      AND (receiver IS NULL OR (receiver <> own.receiver AND NOT has_sent_rows(id) AND former_record(known, NULL) IS NULL));
+    -- A record from an earlier release learns its source from the next build, unless the query's address is edited before that.
+    UPDATE row_records SET sources = '{the database at its former address}'
+    WHERE destination_id = own.destination_id AND sources = '{}' AND former.digest IS NOT NULL AND EXISTS (
+        SELECT FROM unnest('{url,url_file,url_env}'::text[]) AS name, format('queries.%s.%s', query, name) AS key
+        WHERE own.description -> key IS DISTINCT FROM former.description -> key);
+    -- The edit may have undone what a build had noticed. Otherwise the next build asks again.
+    UPDATE row_records SET question = NULL WHERE destination_id = own.destination_id AND question <> 'takeover' AND own.digest <> former.digest;
+    IF own.receiver <> former.receiver THEN
+        UPDATE kept_files SET approved_by = NULL, approved_at = NULL, approved_by_second_person = false, token_issued_by = NULL
+        WHERE approved_by IS NOT NULL
+          AND job_id IN (SELECT id FROM export_jobs WHERE destination_id = own.destination_id AND status IN ('Queued', 'Running', 'Failed'));
+    END IF;
+    IF former.digest IS NULL OR own.receiver <> former.receiver THEN
+        SELECT other.id INTO earlier
+        FROM destinations AS new JOIN destinations AS other ON other.tenant_id = new.tenant_id AND other.id <> new.id
+        JOIN destination_versions AS its ON its.destination_id = other.id AND its.in_force_since IS NOT NULL
+        WHERE new.id = own.destination_id AND new.rules ? 'rows' AND (other.name = new.name OR its.receiver = own.receiver)
+          -- Two destinations may well send different rows to one folder.
+          AND (NOT other.enabled OR its.query_digest = own.query_digest
+               OR NOT EXISTS (SELECT FROM served_versions AS served WHERE destination_id = other.id AND is_still_served(served)))
+          AND EXISTS (SELECT FROM row_records WHERE destination_id = other.id AND retired_at IS NULL AND send <> 'all' AND has_sent_rows(id))
+        ORDER BY other.name = new.name DESC, its.query_digest = own.query_digest DESC, other.enabled, other.updated_at DESC LIMIT 1;
+        UPDATE row_records SET question = 'takeover', question_about = earlier
+        WHERE destination_id = own.destination_id AND retired_at IS NULL AND earlier IS NOT NULL AND NOT has_sent_rows(id);
+    END IF;
+END $$;
+COMMENT ON FUNCTION follow_receiver IS 'Gives new records the receiver in force, withdraws approvals for another one, and notices a destination that takes the place of another.';
+REVOKE ALL ON FUNCTION follow_receiver FROM PUBLIC;
+
+CREATE FUNCTION open_rows(named bigint, source text, spelling text, complete_until timestamptz, is_behind boolean) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    known row_records;
+BEGIN
+    SELECT * INTO known FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
+    IF known.key_type IS DISTINCT FROM spelling OR NOT source = ANY (known.sources) THEN
+        IF known.sources = '{}' OR known.send = 'all' OR (source = ANY (known.sources) AND known.key_type IS NULL)
+           OR (NOT has_sent_rows(known.id) AND (source = ANY (known.sources) OR former_record(known, source) IS NULL)) THEN
+            UPDATE row_records SET sources = ARRAY[source], key_type = spelling WHERE id = known.id;
+        ELSE
+            UPDATE row_records SET question = CASE WHEN source = ANY (sources) THEN 'other_key_type' ELSE 'other_source' END,
+                                   question_about = CASE WHEN source = ANY (sources) THEN spelling ELSE source END
+            WHERE id = known.id;
+            RETURN 'Waits';
+        END IF;
+    END IF;
+    IF is_behind AND own.send = 'changes' AND complete_until < (
+           SELECT coalesce(source_time, began_at) FROM row_batches WHERE record_id = known.id AND rows_taken > 0 AND kind = 'file' ORDER BY id DESC LIMIT 1) THEN
+        RETURN 'Behind';
+    END IF;
+    UPDATE row_batches SET source_time = complete_until, covers_until = CASE WHEN covers_until > complete_until THEN complete_until ELSE covers_until END
+    WHERE id = named;
+    RETURN 'Open';
+END $$;
+COMMENT ON FUNCTION open_rows IS 'Checks where the rows of a batch come from, before it is offered any. Behind: the source may have older versions than an earlier file.';
+REVOKE ALL ON FUNCTION open_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION open_rows TO waybill_worker;
+
+CREATE FUNCTION begin_record_anew(known row_records, why text) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    former integer := record_returned_to(known);
+    -- The same answer may have been given, and rows sent after it, in the time that a restore has lost.
+    may_have_sent boolean := known.restored_after IS NOT NULL
+        AND NOT EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND id > known.restored_after AND is_whole);
+BEGIN
+    UPDATE row_records SET retired_at = clock_timestamp(), former_query = query, query = format('%s (former record %s)', query, id), question = NULL
+    WHERE id = known.id;
+    UPDATE row_records SET retired_at = NULL, query = former_query, former_query = NULL, send = known.send WHERE id = former;
+    INSERT INTO row_records (destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline, receiver, sources)
+    SELECT known.destination_id, known.query, known.row_key, known.send,
+           why = 'other_key_type' OR may_have_sent, known.known_system, known.known_timeline, receiver_in_force(known.destination_id),
+           CASE why WHEN 'other_source' THEN ARRAY[known.question_about] ELSE '{}' END
+    WHERE NOT FOUND;
+END $$;
+COMMENT ON FUNCTION begin_record_anew IS 'Sets a record aside because it is about another receiver, other rows or other keys. Its rows can still be found.';
+REVOKE ALL ON FUNCTION begin_record_anew FROM PUBLIC;
+
+CREATE FUNCTION take_over_record(known row_records) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    earlier row_records := (SELECT one FROM row_records AS one
+                            WHERE destination_id = known.question_about::uuid AND query = known.query AND row_key = known.row_key AND retired_at IS NULL);
+BEGIN
+    UPDATE row_records SET question = NULL, lacks_earlier_files = true WHERE id = known.id;
+    IF earlier.id IS NOT NULL THEN
+        -- The two change places, so the earlier destination waits for a person if it is ever used again.
+        UPDATE row_records SET query = '' WHERE id = known.id;
+        UPDATE row_records SET destination_id = known.destination_id, send = known.send, receiver = known.receiver WHERE id = earlier.id;
+        UPDATE row_records SET destination_id = earlier.destination_id, send = earlier.send, receiver = earlier.receiver, query = earlier.query
+        WHERE id = known.id;
+    END IF;
+END $$;
+COMMENT ON FUNCTION take_over_record IS 'Gives a new destination the record of the one whose place it takes. If their keys differ, a person must skip the rows that have left.';
+REVOKE ALL ON FUNCTION take_over_record FROM PUBLIC;
+
+CREATE FUNCTION answer_question(destination uuid, asked text, is_yes boolean, person text, why text) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    known row_records;
+BEGIN
+    PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
+    IF installation_is_held() OR why_rows_wait(destination) IS DISTINCT FROM asked THEN
+        RETURN false;
+    END IF;
+    FOR known IN SELECT * FROM row_records AS one WHERE destination_id = destination AND retired_at IS NULL AND wait_of_record(one) = asked LOOP
+        UPDATE row_records SET question = NULL WHERE id = known.id AND question = asked;
+        IF asked = 'takeover' THEN
+            PERFORM take_over_record(known) WHERE is_yes;
+        ELSIF asked = 'purged' AND is_yes THEN
+            INSERT INTO row_batches (record_id, kind, decided_by, reason, send, built_at, is_open, scope_digest, covers_until)
+            SELECT known.id, 'skip', person, why, known.send, clock_timestamp(), false, decode(known.question_about, 'hex'),
+                   greatest(max(delivered_until(known.id, scope_digest)), known.purged_until)
+            FROM (SELECT DISTINCT scope_digest FROM row_batches WHERE record_id = known.id AND covers_until IS NOT NULL) AS earlier;
+        ELSIF asked = 'purged' THEN
+            UPDATE row_records SET scopes_past_purge = scopes_past_purge || decode(question_about, 'hex') WHERE id = known.id;
+        ELSIF is_yes AND record_returned_to(known) IS NULL THEN
+            UPDATE row_records SET receiver = receiver_in_force(destination),
+                                   sources = CASE asked WHEN 'other_source' THEN sources || question_about ELSE sources END,
+                                   key_type = CASE asked WHEN 'other_key_type' THEN question_about ELSE key_type END
+            WHERE id = known.id;
+        ELSE
+            PERFORM begin_record_anew(known, asked);
+        END IF;
+    END LOOP;
+    PERFORM wake_job(id) FROM (SELECT id FROM export_jobs WHERE destination_id = destination AND status = 'Queued' ORDER BY created_at LIMIT 1000) AS waiting;
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION answer_question IS 'Records a person''s answer. Yes always means that what has left before still counts. False if that question is not the open one.';
+REVOKE ALL ON FUNCTION answer_question FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION answer_question TO waybill_api;
+
+CREATE FUNCTION what_has_changed(destination uuid) RETURNS text LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT CASE wait_of_record(known)
+        WHEN 'other_receiver' THEN format('The address was %s, and is now %s.', receiver, receiver_in_force(destination))
+        WHEN 'other_source' THEN format('The query %s read %s, and now reads %s.', query, sources[cardinality(sources)], question_about)
+        WHEN 'other_key_type' THEN format('The key of the query %s was %s, and is now %s.', query, key_type, question_about)
+        WHEN 'takeover' THEN (SELECT format('The other destination is %s.', name) FROM destinations WHERE id::text = question_about) END
+        || CASE WHEN record_returned_to(known) IS NOT NULL THEN ' That was in use before, so its own record goes on after either answer.'
+                WHEN wait_of_record(known) IN ('other_receiver', 'other_source')
+                     AND (EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND kind = 'skip' AND rows_taken > 0)
+                          OR EXISTS (SELECT FROM debts_in(known.id) WHERE needs_person AND why = 'held'))
+                THEN ' People have skipped, written off or held rows here. After no, those leave too, unless you first disable the destination, and skip them again after your answer.'
+                ELSE '' END
+    FROM row_records AS known WHERE destination_id = destination AND retired_at IS NULL AND wait_of_record(known) = why_rows_wait(destination) LIMIT 1
+$$;
+COMMENT ON FUNCTION what_has_changed IS 'The facts behind the open question of a destination, in a sentence.';
+REVOKE ALL ON FUNCTION what_has_changed FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION what_has_changed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;

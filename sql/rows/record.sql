@@ -1,0 +1,90 @@
+-- The record of rows is used only while it means what it meant when it was written. Otherwise jobs wait for a person.
+
+CREATE FUNCTION follow_row_rules() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    queries jsonb := coalesce(NEW.rules #> '{rows,queries}', '{}');
+BEGIN
+    UPDATE row_records SET retired_at = clock_timestamp()
+    WHERE destination_id = NEW.id AND retired_at IS NULL AND queries #> ARRAY[query, 'row_key'] IS DISTINCT FROM to_jsonb(row_key);
+    -- A running job may pass cutoff 2 before this commits. The backup may be older than a rule that appears during a hold.
+    INSERT INTO row_records AS known (destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline)
+    SELECT NEW.id, rule.key, ARRAY(SELECT jsonb_array_elements_text(rule.value -> 'row_key')), rule.value ->> 'send',
+           EXISTS (SELECT FROM export_jobs WHERE destination_id = NEW.id AND status IN ('Running', 'Delivering', 'Completed', 'OutcomeUnknown')),
+           CASE WHEN may_have_forgotten_rules(NEW.id) THEN 0 ELSE system END, timeline
+    FROM jsonb_each(queries) AS rule, database_history()
+    ON CONFLICT (destination_id, query, row_key) DO UPDATE
+    SET send = excluded.send, retired_at = NULL,
+        lacks_earlier_files = known.lacks_earlier_files OR (known.retired_at IS NOT NULL AND EXISTS (
+            SELECT FROM export_jobs WHERE destination_id = NEW.id AND (status = 'Running' OR delivery_authorized_at > known.retired_at)));
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION follow_row_rules IS 'Gives each query with a row_key its record, and retires the records of the others.';
+
+CREATE TRIGGER begin_row_rules AFTER INSERT ON destinations FOR EACH ROW WHEN (NEW.rules ? 'rows') EXECUTE FUNCTION follow_row_rules();
+
+CREATE TRIGGER follow_row_rules AFTER UPDATE OF rules ON destinations FOR EACH ROW
+    WHEN (NEW.rules -> 'rows' IS DISTINCT FROM OLD.rules -> 'rows') EXECUTE FUNCTION follow_row_rules();
+
+CREATE FUNCTION why_rows_wait(destination uuid) RETURNS text LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    why text := (SELECT wait FROM row_records AS known, wait_of_record(known) AS wait
+                 WHERE destination_id = destination AND retired_at IS NULL AND send <> 'all' AND wait IS NOT NULL
+                 ORDER BY wait <> 'restored', wait = 'earlier_files', wait LIMIT 1);
+BEGIN
+    -- Such a host knows only two reasons. It would also ignore the newer keys of a query, and deliver to a former address.
+    IF caller_is_0_3_0() AND why IS DISTINCT FROM 'restored' AND (
+           why IS NOT NULL OR EXISTS (SELECT FROM destinations, jsonb_each(rules #> '{rows,queries}') AS rule
+                                      WHERE id = destination AND rule.value - 'row_key' - 'send' <> '{}')
+           OR (SELECT count(DISTINCT receiver) > 1 FROM destination_versions WHERE destination_id = destination)) THEN
+        RETURN 'earlier_files';
+    END IF;
+    RETURN why;
+END $$;
+COMMENT ON FUNCTION why_rows_wait IS 'What a person must say about a destination''s records before any of its jobs starts.';
+REVOKE ALL ON FUNCTION why_rows_wait FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION why_rows_wait TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+CREATE FUNCTION wait_of_record(known row_records) RETURNS text LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN CASE WHEN NOT history_is_known(NULL, known.known_system, known.known_timeline, true) THEN 'restored'
+                WHEN known.receiver <> receiver_in_force(known.destination_id) THEN 'other_receiver'
+                WHEN known.question IS NOT NULL THEN known.question
+                WHEN known.lacks_earlier_files THEN 'earlier_files' END;
+END $$;
+COMMENT ON FUNCTION wait_of_record IS 'Why a record may no longer say which rows the partner has.';
+REVOKE ALL ON FUNCTION wait_of_record FROM PUBLIC;
+
+CREATE FUNCTION confirm_rows(destination uuid) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    IF installation_is_held() THEN
+        RETURN false;
+    END IF;
+    UPDATE row_records AS known
+    SET lacks_earlier_files = false, known_system = here.system, known_timeline = here.timeline,
+        checked_since = CASE WHEN wait_of_record(known) IN ('restored', 'earlier_files') THEN 'infinity' ELSE checked_since END,
+        restored_after = CASE WHEN wait_of_record(known) = 'restored' THEN (SELECT max(id) FROM row_batches) ELSE restored_after END
+    FROM database_history() AS here WHERE destination_id = destination AND retired_at IS NULL;
+    PERFORM wake_job(id) FROM (SELECT id FROM export_jobs WHERE destination_id = destination AND status = 'Queued' ORDER BY created_at LIMIT 1000) AS waiting;
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION confirm_rows IS 'Records a person''s word that the records of a destination lack no row that has left. False during a hold.';
+REVOKE ALL ON FUNCTION confirm_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION confirm_rows TO waybill_api;
+
+CREATE FUNCTION unrecorded_deliveries(destination uuid) RETURNS text[] LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT ARRAY(
+        SELECT delivery_key FROM export_jobs AS job
+        WHERE destination_id = destination AND status = 'Completed' AND delivery_forgotten AND EXISTS (
+            SELECT FROM row_records AS known
+            WHERE destination_id = destination AND retired_at IS NULL AND send = 'once' AND wait_of_record(known) = 'restored'
+              AND job.created_at > coalesce((SELECT began_at FROM row_batches WHERE id = restored_after), '-infinity')
+              AND NOT EXISTS (SELECT FROM rows_carried_by(job) JOIN row_batches ON id = batch_id WHERE record_id = known.id AND built_at IS NOT NULL)
+              AND NOT EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND kind = 'skip' AND built_at > (SELECT max(recorded_at) FROM accepted_losses)))
+        ORDER BY created_at LIMIT 10)
+$$;
+COMMENT ON FUNCTION unrecorded_deliveries IS 'Some deliveries that are known to have arrived in the time that a restore has lost, if nobody has skipped rows since.';
+REVOKE ALL ON FUNCTION unrecorded_deliveries FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION unrecorded_deliveries TO waybill_api;

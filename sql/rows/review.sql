@@ -1,0 +1,116 @@
+-- The rows of a file that never left go into a later file, and those of a file that did leave never do.
+
+CREATE FUNCTION delivered_until(of_record integer, scope bytea) RETURNS timestamptz LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    first_unsettled timestamptz;
+    latest timestamptz;
+    owed_since timestamptz;
+BEGIN
+    -- The standing is asked for, and not read from the row, so that a preview gets the same answer as a build.
+    SELECT coalesce(min(began_at), 'infinity') INTO first_unsettled
+    FROM row_batches AS batch, standing_of_batch(batch) AS now
+    WHERE record_id = of_record AND (batch.is_open OR batch.held <> applied) AND (rows_taken > 0 OR built_at IS NULL)
+      AND (now.is_open OR NOT applied * int4multirange(int4range(0, rows_read)) <@ now.held);
+    SELECT (batch).covers_until INTO latest
+    FROM (SELECT batch FROM row_batches AS batch
+          WHERE record_id = of_record AND scope_digest = scope AND covers_until < first_unsettled AND (built_at < first_unsettled OR since IS NULL)
+          ORDER BY covers_until DESC OFFSET 0) AS earlier
+    WHERE batch_has_arrived(batch) LIMIT 1;
+    SELECT min(since) INTO owed_since FROM row_batches AS origin
+    WHERE record_id = of_record AND has_debts AND scope_digest = scope
+      AND EXISTS (SELECT FROM debts_in(of_record) WHERE batch_id = origin.id AND why NOT IN ('late', 'unsure') OFFSET 0);
+    RETURN least(coalesce(latest, 'epoch'),
+                 (SELECT greatest(owed_since, clear_of_purge(known)) FROM row_records AS known WHERE id = of_record AND owed_since IS NOT NULL));
+END $$;
+COMMENT ON FUNCTION delivered_until IS 'The time up to which no row of this scope is owed; 1970 if there is none.';
+REVOKE ALL ON FUNCTION delivered_until FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION delivered_until TO waybill_api, waybill_worker;
+
+CREATE FUNCTION reach_back_to(batch row_batches) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    UPDATE row_batches SET covers_until = NULL
+    WHERE record_id = batch.record_id AND coalesce(built_at, 'infinity') >= batch.began_at AND covers_until IS NOT NULL;
+END $$;
+COMMENT ON FUNCTION reach_back_to IS 'Sets :delivered_until back to before a batch that did not arrive, and whose rows do not become debts.';
+REVOKE ALL ON FUNCTION reach_back_to FROM PUBLIC;
+
+-- No statement here is a join, so no plan can compare every key with every entry.
+CREATE FUNCTION choose_current(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+BEGIN
+    UPDATE row_entries AS entry SET is_current = false
+    WHERE key = ANY (keys) AND is_current AND batch_id IS DISTINCT FROM (SELECT max(batch_id) FROM holders_of_row(entry.key));
+    UPDATE row_entries SET is_current = true WHERE ctid = ANY (ARRAY(
+        SELECT (SELECT ctid FROM row_entries WHERE key = one AND NOT is_current AND batch_id + 0 = (SELECT max(batch_id) FROM holders_of_row(one)))
+        FROM unnest(keys) AS one));
+END $$;
+COMMENT ON FUNCTION choose_current IS 'Makes the latest entry of each row that is neither returned nor released its current one.';
+REVOKE ALL ON FUNCTION choose_current FROM PUBLIC;
+
+CREATE FUNCTION apply_row_batch(batch row_batches) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    stale int4multirange := ((batch.held - batch.applied) + (batch.applied - batch.held)) * int4multirange(int4range(0, batch.rows_read));
+    chunk integer := lower(stale) >> 14;
+    part int4multirange := stale * int4multirange(int4range(chunk << 14, (chunk + 1) << 14));
+    keys uuid[];
+BEGIN
+    IF isempty(stale) OR batch.rows_taken = 0 THEN
+        UPDATE row_batches SET applied = held WHERE id = batch.id;
+        RETURN;
+    END IF;
+    keys := ARRAY(SELECT key FROM row_entries WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ part);
+    PERFORM owe_again(batch, array_agg(key), array_agg(digest)) FROM row_entries
+    WHERE batch.counts_debts AND batch_id = batch.id AND position >> 14 = chunk AND position <@ (part - batch.held) AND released_by IS NULL;
+    -- Only a file that has passed cutoff 2 can turn out to have arrived.
+    IF NOT EXISTS (SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at IS NOT NULL) THEN
+        DELETE FROM row_entries WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ (part - batch.held);
+        DELETE FROM row_amounts WHERE batch_id = batch.id AND position >= lower(part) AND position < upper(part) AND position <@ (part - batch.held);
+    END IF;
+    PERFORM choose_current(keys);
+    PERFORM follow_debts(batch.record_id, keys);
+    UPDATE row_batches SET applied = (applied - part) + (held * part) WHERE id = batch.id;
+END $$;
+COMMENT ON FUNCTION apply_row_batch IS 'Brings is_current in line with held, for at most 16,384 rows of a batch.';
+REVOKE ALL ON FUNCTION apply_row_batch FROM PUBLIC;
+
+CREATE FUNCTION review_row_batch(named bigint, may_return boolean) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    batch row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    now record := standing_of_batch(batch);
+    read int4multirange := int4multirange(int4range(0, batch.rows_read));
+BEGIN
+    IF NOT may_return THEN
+        now.held := now.held + batch.held;
+        now.is_open := true;
+    END IF;
+    IF NOT batch.counts_debts AND batch.rows_taken > 0 AND NOT isempty((batch.held - now.held) * read) THEN
+        PERFORM reach_back_to(batch);
+    END IF;
+    UPDATE row_batches
+    SET held = now.held, is_open = now.is_open, covers_until = CASE WHEN built_at IS NOT NULL OR now.is_open THEN covers_until END,
+        rows_dropped = CASE WHEN isempty(now.held) THEN 0 ELSE rows_dropped END,
+        returned_at = CASE WHEN held <@ now.held THEN returned_at ELSE clock_timestamp() END,
+        revived_at = CASE WHEN isempty((now.held - held) * read) THEN revived_at ELSE clock_timestamp() END
+    WHERE id = named AND (held, is_open) <> (now.held, now.is_open);
+END $$;
+COMMENT ON FUNCTION review_row_batch IS 'Writes down how a batch stands. Without may_return it keeps its rows, which a replacement can then still send from the kept file.';
+REVOKE ALL ON FUNCTION review_row_batch FROM PUBLIC;
+
+CREATE FUNCTION reopen_rows() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    PERFORM FROM row_records WHERE destination_id = NEW.destination_id ORDER BY id FOR NO KEY UPDATE;
+    IF FOUND THEN
+        PERFORM review_row_batch(batch_id, false)
+        FROM export_jobs AS job, rows_carried_by(job) WHERE job.tenant_id = NEW.tenant_id
+          -- NEW is a job, or an event about one.
+          AND job.delivery_key = coalesce(to_jsonb(NEW) ->> 'delivery_key', to_jsonb(NEW) #>> '{detail,delivery_key}');
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION reopen_rows IS 'Reviews the rows of a delivery whose recorded outcome has changed or is disputed. Rows that may have arrived count again at once.';
+
+CREATE TRIGGER reopen_rows AFTER UPDATE OF status ON export_jobs FOR EACH ROW
+    WHEN (NEW.status <> OLD.status AND (OLD.status IN ('Completed', 'Failed', 'OutcomeUnknown') OR NEW.failure_reason = 'OriginalDelivered'))
+    EXECUTE FUNCTION reopen_rows();
+
+CREATE TRIGGER reopen_rows AFTER INSERT ON events FOR EACH ROW WHEN (NEW.type = 'job.contradicted') EXECUTE FUNCTION reopen_rows();

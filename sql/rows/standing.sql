@@ -1,0 +1,193 @@
+-- A row is withheld for as long as a file that carries it may arrive or may have arrived.
+
+CREATE FUNCTION carriers_of(batch row_batches) RETURNS TABLE (job export_jobs, positions int4multirange) LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN QUERY
+    SELECT (SELECT one FROM public.export_jobs AS one WHERE id = kept.job_id), file.positions
+    FROM public.row_files AS file JOIN public.kept_files AS kept ON kept.upload_id = file.upload_id AND kept.is_fixed
+    WHERE file.batch_id = batch.id
+    UNION ALL
+    SELECT one, '{[0,)}' FROM public.export_jobs AS one
+    WHERE id = batch.job_id AND attempt_id = batch.attempt_id AND NOT EXISTS (SELECT FROM public.kept_files WHERE job_id = one.id AND is_fixed);
+END $$;
+COMMENT ON FUNCTION carriers_of IS 'The jobs whose files have rows of a batch: the one that built it, the members of its set, replacements and resends.';
+
+CREATE FUNCTION rows_carried_by(job export_jobs) RETURNS TABLE (batch_id bigint, positions int4multirange) LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    upload uuid := (SELECT upload_id FROM public.kept_files WHERE job_id = job.id AND is_fixed);
+BEGIN
+    IF upload IS NULL THEN
+        RETURN QUERY SELECT id, '{[0,)}'::int4multirange FROM public.row_batches WHERE job_id = job.id AND attempt_id = job.attempt_id;
+    ELSE
+        RETURN QUERY SELECT file.batch_id, file.positions FROM public.row_files AS file WHERE upload_id = upload;
+    END IF;
+END $$;
+COMMENT ON FUNCTION rows_carried_by IS 'The rows in a job''s file: those of its kept file, or those that its last attempt has taken.';
+
+CREATE FUNCTION fate_of_rows(job export_jobs) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    IF job.status = 'Completed' THEN
+        -- After a restore, a job may build again and meet the file that it had sent in the lost time. That file has other rows.
+        RETURN CASE WHEN job.delivery_forgotten AND job.delivery_authorized_at IS NULL AND EXISTS (
+                        SELECT FROM rows_carried_by(job) JOIN row_batches AS batch ON batch.id = batch_id, accepted_losses AS accepted
+                        WHERE coalesce(accepted.job_id, job.id) = job.id AND accepted.recorded_at BETWEEN job.created_at AND batch.began_at)
+                    THEN 'returned' ELSE 'arrived' END;
+    ELSIF job.status IN ('Queued', 'Running', 'Delivering') THEN
+        RETURN 'pending';
+    ELSIF job.status = 'OutcomeUnknown' THEN
+        -- The replacement of such a job has carried the same rows.
+        RETURN CASE WHEN EXISTS (SELECT FROM export_jobs WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND status = 'Completed')
+                    THEN 'arrived' ELSE 'in_doubt' END;
+    ELSIF job.status <> 'Failed' THEN
+        RETURN 'returned';
+    END IF;
+    -- A later look, or a replacement, has seen the file of a job that is recorded as failed. A dismissal does not settle that.
+    IF (EXISTS (SELECT FROM events WHERE job_id = job.id AND type = 'job.contradicted' AND detail ->> 'status' = 'Failed')
+        OR (may_have_arrived(job) AND EXISTS (SELECT FROM export_jobs WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
+                                                                         AND failure_reason = 'OriginalDelivered')))
+       AND NOT EXISTS (SELECT FROM export_jobs WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND status = 'Completed') THEN
+        RETURN 'in_doubt';
+    END IF;
+    -- A set can be completed only with the files that it has.
+    RETURN CASE WHEN set_of(job) IS NOT NULL AND NOT set_has_ended(set_of(job)) AND set_given_up_by(set_of(job)) IS NULL
+                THEN 'pending' ELSE 'returned' END;
+END $$;
+COMMENT ON FUNCTION fate_of_rows IS 'What a job means for the rows in its file: arrived, in_doubt, pending (they can still leave with it) or returned.';
+REVOKE ALL ON FUNCTION fate_of_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION fate_of_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+CREATE FUNCTION standing_of_batch(batch row_batches, OUT held int4multirange, OUT is_open boolean) LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    arrived int4multirange;
+    unsettled int4multirange;
+BEGIN
+    IF batch.kind <> 'file' THEN
+        is_open := batch.built_at IS NULL AND batch.expires_at > statement_timestamp();
+        held := CASE WHEN is_open OR batch.built_at IS NOT NULL THEN batch.held ELSE '{}' END;
+        RETURN;
+    END IF;
+    -- A file that has not left gets no returned row back.
+    SELECT coalesce(range_agg(positions) FILTER (WHERE fate = 'arrived'), '{}'),
+           coalesce(range_agg(positions) FILTER (WHERE fate = 'in_doubt'), '{}')
+               + coalesce(range_agg(positions) FILTER (WHERE fate = 'pending'), '{}') * batch.held
+    INTO arrived, unsettled
+    FROM (SELECT positions, public.fate_of_rows(job) AS fate FROM public.carriers_of(batch) OFFSET 0) AS carrier;
+    held := arrived + unsettled;
+    is_open := NOT isempty(unsettled - arrived);
+END $$;
+COMMENT ON FUNCTION standing_of_batch IS 'The values of held and is_open that follow from the present state of the jobs.';
+
+CREATE FUNCTION entries_of_row(row_digest uuid) RETURNS SETOF row_entries LANGUAGE sql STABLE
+BEGIN ATOMIC
+    SELECT * FROM row_entries WHERE key = row_digest AND is_current
+    UNION ALL
+    SELECT * FROM row_entries WHERE key = row_digest AND NOT is_current;
+END;
+COMMENT ON FUNCTION entries_of_row IS 'All entries of one row. Each of the two halves has its own index.';
+
+CREATE FUNCTION holders_of_row(row_digest uuid) RETURNS SETOF row_entries LANGUAGE sql STABLE
+BEGIN ATOMIC
+    SELECT * FROM entries_of_row(row_digest) AS entry
+    WHERE released_by IS NULL AND entry.position <@ (SELECT held FROM row_batches WHERE id = entry.batch_id);
+END;
+COMMENT ON FUNCTION holders_of_row IS 'The entries of one row that are neither returned nor released.';
+
+CREATE FUNCTION obstacle_of_rows_in(job export_jobs) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN (
+        SELECT max(CASE WHEN carried.batch_id IS NOT NULL THEN obstacle_of_rows(carried.batch_id, carried.positions, job.resends IS NOT NULL)
+                        WHEN job.resends IS NULL OR record.send = 'changes' THEN 'unrecorded' END)
+        FROM row_records AS record
+        LEFT JOIN (rows_carried_by(job) AS carried JOIN row_batches AS batch ON batch.id = carried.batch_id) ON batch.record_id = record.id
+        WHERE record.destination_id = job.destination_id AND record.retired_at IS NULL AND record.send <> 'all');
+END $$;
+COMMENT ON FUNCTION obstacle_of_rows_in IS 'Why the file that a job has built or kept must not leave, by the records in force.';
+REVOKE ALL ON FUNCTION obstacle_of_rows_in FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION obstacle_of_rows_in TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+CREATE FUNCTION obstacle_of_rows(named bigint, positions int4multirange, is_resend boolean) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    batch row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    rule text := (SELECT send FROM row_records WHERE id = batch.record_id);
+BEGIN
+    IF rule = 'all' THEN
+        RETURN NULL;
+    ELSIF batch.built_at IS NULL OR (batch.send = 'all' AND NOT is_resend) THEN
+        RETURN 'unrecorded';
+    ELSIF batch.rows_taken > 0 AND NOT positions * int4multirange(int4range(0, batch.rows_read)) <@ batch.held THEN
+        RETURN 'returned';
+    ELSIF is_resend THEN
+        -- A resend repeats rows on purpose, but never an older version.
+        RETURN CASE WHEN rule = 'changes' AND batch.was_passed AND EXISTS (
+            SELECT FROM row_entries AS own, entries_of_row(own.key) AS other
+            WHERE own.batch_id = named AND NOT own.is_current AND own.position <@ positions
+              AND other.batch_id > named AND other.digest IS DISTINCT FROM own.digest
+              AND other.position <@ (SELECT held FROM row_batches WHERE id = other.batch_id)) THEN 'outdated' END;
+    ELSIF batch.was_passed AND EXISTS (
+        SELECT FROM row_entries AS own
+        WHERE batch_id = named AND NOT is_current AND position <@ positions
+          AND (released_by IS NOT NULL OR EXISTS (SELECT FROM holders_of_row(own.key) WHERE batch_id > named))) THEN
+        RETURN 'decided';
+    ELSIF EXISTS (SELECT FROM row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at AND id <> named) THEN
+        RETURN CASE WHEN EXISTS (
+            SELECT FROM row_entries AS own, holders_of_row(own.key) AS other
+            WHERE own.batch_id = named AND own.position <@ positions AND other.batch_id <> named
+              AND (rule = 'once' OR other.digest = own.digest OR other.batch_id > named)
+              AND (SELECT revived_at FROM row_batches WHERE id = other.batch_id) > batch.began_at) THEN 'arrived' END;
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION obstacle_of_rows IS 'Why these rows of a batch must not leave: unrecorded, returned, outdated, decided (skipped or released) or arrived (in another file).';
+REVOKE ALL ON FUNCTION obstacle_of_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION obstacle_of_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+CREATE FUNCTION row_conditions(job export_jobs, rules jsonb) RETURNS jsonb LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    has_notes boolean := EXISTS (SELECT FROM source_notes WHERE destination_id = job.destination_id);
+    has_one_receiver boolean := rules ? 'rows' OR rules @> '{"keeping": {"approval": true}}';
+    in_force destination_versions;
+BEGIN
+    IF NOT (has_notes OR has_one_receiver) THEN
+        RETURN NULL;
+    END IF;
+    SELECT * INTO in_force FROM destination_versions WHERE destination_id = job.destination_id AND in_force_since IS NOT NULL;
+    RETURN jsonb_build_object(
+        'queries', coalesce(rules #> '{rows,queries}', '{}'),
+        'query_digest', in_force.query_digest,
+        'has_source_notes', has_notes,
+        'misdirected_versions', ARRAY(SELECT digest FROM destination_versions
+                                      WHERE has_one_receiver AND destination_id = job.destination_id AND receiver <> in_force.receiver),
+        'waits', CASE WHEN has_one_receiver THEN why_rows_wait(job.destination_id) END,
+        'obstacle', CASE WHEN job.status = 'Queued' AND EXISTS (SELECT FROM kept_files WHERE job_id = job.id AND is_fixed)
+                         THEN obstacle_of_rows_in(job) END);
+END $$;
+COMMENT ON FUNCTION row_conditions IS 'What the record of rows, and what it rests on, add to a job''s conditions.';
+REVOKE ALL ON FUNCTION row_conditions FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION row_conditions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+CREATE FUNCTION guard_rows() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    obstacle text;
+BEGIN
+    -- A review either sees this job as it leaves, or has committed before the next statement.
+    PERFORM FROM row_records WHERE destination_id = NEW.destination_id AND retired_at IS NULL ORDER BY id FOR SHARE;
+    IF FOUND THEN
+        obstacle := coalesce(why_rows_wait(NEW.destination_id), obstacle_of_rows_in(NEW));
+    END IF;
+    IF obstacle IS NOT NULL THEN
+        RAISE EXCEPTION 'the rows of job % must not leave (%)', NEW.id, obstacle USING ERRCODE = 'WB010';
+    END IF;
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION guard_rows IS 'Refuses cutoff 2 for a file whose rows the record has not given to it, or has taken from it since.';
+
+CREATE TRIGGER guard_rows BEFORE UPDATE OF status ON export_jobs FOR EACH ROW
+    WHEN (OLD.status = 'Running' AND NEW.status = 'Delivering') EXECUTE FUNCTION guard_rows();

@@ -1,0 +1,214 @@
+//! An operator who does what Waybill recommends. They know the source, and the partner tells them the truth.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use uuid::Uuid;
+use waybill_operations::explain::Story;
+use waybill_operations::owed::attention;
+use waybill_operations::{Action, JobRef, OperationError, jobs, rows};
+use waybill_rules::rows::RowsWait;
+use waybill_store::rows::decisions::RowsDecision;
+use waybill_store::rows::owed::{self, RowStanding, WhyOwed};
+use waybill_store::rows::records;
+
+use super::world::{Luck, MINUTE, World};
+
+fn decision() -> (String, String) {
+    ("rosa".to_owned(), "as advised".to_owned())
+}
+
+impl World {
+    /// The due rows that the partner does not have.
+    pub fn lacking(&self) -> Vec<u32> {
+        let has = |id, version| self.partner.get(id).is_some_and(|had| !self.sends_changes || *had == version);
+        self.table.iter().filter(|(id, row)| !has(*id, row.version)).map(|(id, _)| *id).collect()
+    }
+
+    /// Runs a balance, and says whether everything is green. Then the partner must have every row that the query selects.
+    pub async fn balance(&mut self) -> Result<bool> {
+        let reach = Some(Duration::from_hours(900 * 24));
+        let balanced = match rows::balance(&self.db.worker, &self.connected().await?, reach, MINUTE).await {
+            Err(OperationError::Refused(refusal)) if refusal.code == "RowsWait" || self.replica.is_some() => {
+                return Ok(false);
+            }
+            other => other?,
+        };
+        self.steps.push(format!("  balance: {:?}", balanced.owed));
+        if !balanced.owed.is_empty() || balanced.queries.iter().any(|one| !one.not_checked.is_empty()) {
+            return Ok(false);
+        }
+        let is_green = attention::all_concerns(&self.db.api, None, None).await?.is_empty();
+        let lost: Vec<_> =
+            self.lacking().into_iter().filter(|id| self.is_selected(*id) && !self.table[id].is_on_hold).collect();
+        ensure!(!is_green || lost.is_empty(), "all is green, and the partner lacks {lost:?}");
+        Ok(is_green)
+    }
+
+    pub async fn follow_advice(&mut self) -> Result<()> {
+        self.answer_questions().await?;
+        self.db.ask("close_problems()::text").await?;
+        for concern in attention::all_concerns(&self.db.api, None, None).await? {
+            match (concern.job, concern.kind.as_str()) {
+                (Some(job), _) => Box::pin(self.follow_explanation(job)).await?,
+                (None, "rows_missed") => self.decide_missed_rows().await?,
+                (None, "rows_without_job" | "rows_held" | "rows_question") => {}
+                (None, other) => bail!("the operator has no advice about {other}"),
+            }
+        }
+        Ok(())
+    }
+
+    async fn answer_questions(&mut self) -> Result<()> {
+        while let Some(wait) = records::wait_of(&self.db.api, self.db.destination).await? {
+            let change = owed::summary(&self.db.api, self.db.destination).await?.change.unwrap_or_default();
+            self.steps.push(format!("  operator: {wait:?} {change}"));
+            if wait != RowsWait::OtherReceiver && self.sends_changes {
+                self.may_repeat = self.partner.keys().copied().collect();
+            } else if wait != RowsWait::OtherReceiver && !self.partner.is_empty() {
+                let only = Some(self.partner.keys().copied().map(self.digests().await?).collect());
+                let skip = rows::SkipRequest {
+                    query: None,
+                    scope: BTreeMap::new(),
+                    only,
+                    decision: Some(decision()),
+                    within: MINUTE,
+                    all: false,
+                    anyway: true,
+                };
+                rows::skip(&self.db.worker, &self.connected().await?, skip).await?;
+            }
+            let is_yes = wait.is_question().then(|| change.contains(&format!("was <{}>", self.address.0)));
+            let (by, reason) = decision();
+            rows::confirm(
+                &self.db.api,
+                self.db.tenant,
+                self.db.destination,
+                &rows::ConfirmRequest { is_yes, anyway: false, by, reason },
+            )
+            .await?;
+        }
+        Ok(())
+    }
+
+    async fn follow_explanation(&mut self, id: Uuid) -> Result<()> {
+        let job = JobRef { tenant: self.db.tenant, id };
+        let Some(recommended) = Story::of(&jobs::record(&self.db.api, job).await?).recommended else { return Ok(()) };
+        self.steps.push(format!("  operator: {id}: {}", recommended.advice));
+        match recommended.action {
+            Some(Action::Reconcile { .. }) => {
+                let outcome = if self.arrived.contains(&id) { "completed" } else { "not-delivered" };
+                self.db.decide("reconcile", id, &format!("--outcome {outcome} --evidence call"))?.says(0, &[]);
+            }
+            Some(Action::Replace { job, .. }) => {
+                self.mend_bad_rows().await?;
+                let original = jobs::find(&self.db.api, job).await?.replaces.unwrap_or(job.id);
+                self.run(self.db.replacement_of(original).await?, Luck::Arrives).await?;
+            }
+            Some(Action::ListOwedRows { .. }) => {
+                self.mend_bad_rows().await?;
+                self.decide_missed_rows().await?;
+            }
+            Some(Action::ReleaseRows { .. }) => self.release(Some(id), false, &[]).await?,
+            Some(Action::ReleaseRefusedRows { .. }) => self.release(Some(id), true, &[]).await?,
+            // The advice is to write rows off only if they were withdrawn.
+            Some(Action::GiveUp { .. }) if self.lacking_with(RowStanding::Owed).await?.is_empty() => {
+                self.write_off(job).await?;
+            }
+            Some(Action::GiveUp { .. }) => {}
+            // An earlier step has closed this problem.
+            Some(Action::Create { .. })
+                if waybill_store::owed::problems::list(&self.db.api, None, None, 50)
+                    .await?
+                    .listed
+                    .iter()
+                    .all(|one| one.job != Some(id)) => {}
+            Some(Action::Dismiss(_)) => drop(self.db.decide("dismiss", id, "")?.says(0, &[])),
+            None if recommended.advice.starts_with("Wait") => {}
+            None if recommended.advice.contains("may have left again") => {
+                let lacking = self.lacking_with(RowStanding::Refused).await?;
+                if !lacking.is_empty() {
+                    self.release(None, false, &lacking).await?;
+                } else if self.db.decide("dismiss", id, "")?.said.contains("give-up") {
+                    self.write_off(job).await?;
+                }
+            }
+            other => bail!("the operator cannot follow {other:?}"),
+        }
+        Ok(())
+    }
+
+    /// Looks up the rows that the partner lacks, and returns those that stand like this.
+    async fn lacking_with(&self, standing: RowStanding) -> Result<Vec<String>> {
+        let keys: Vec<_> = self.lacking().iter().chain(&[0]).map(u32::to_string).collect();
+        let found = rows::look_up(&self.db.api, self.db.tenant, self.db.destination, None, &keys, None).await?;
+        Ok(found.into_iter().filter(|row| row.standing == standing).flat_map(|row| row.key).collect())
+    }
+
+    async fn listed(&self, why: WhyOwed) -> Result<Vec<u32>> {
+        let all = owed::list(&self.db.api, self.db.destination, 1000).await?;
+        Ok(all.into_iter().filter(|row| row.why == why).filter_map(|row| row.key?.concat().parse().ok()).collect())
+    }
+
+    async fn mend_bad_rows(&mut self) -> Result<()> {
+        let now = self.now().await?;
+        for id in self.listed(WhyOwed::Bad).await? {
+            self.table.entry(id).and_modify(|row| (row.is_bad, row.version, row.at) = (false, row.version + 1, now));
+        }
+        Ok(())
+    }
+
+    async fn decide_missed_rows(&mut self) -> Result<()> {
+        let (lacking, unsure) = (self.lacking(), self.listed(WhyOwed::Unsure).await?);
+        let wanted: Vec<_> = unsure.iter().filter(|id| lacking.contains(id)).map(u32::to_string).collect();
+        if !wanted.is_empty() {
+            self.release(None, false, &wanted).await?;
+        }
+        for sends in [true, false] {
+            if sends || self.lacking_with(RowStanding::Owed).await?.is_empty() {
+                let rows = rows::decide_balanced(
+                    &self.db.api,
+                    self.db.tenant,
+                    self.db.destination,
+                    sends,
+                    "rosa",
+                    "as advised",
+                )
+                .await?;
+                self.steps.push(format!("  operator: {} {rows} rows", if sends { "sends" } else { "writes off" }));
+            }
+        }
+        Ok(())
+    }
+
+    async fn release(&self, job: Option<Uuid>, only_refused: bool, keys: &[String]) -> Result<()> {
+        let (tenant, destination) = (self.db.tenant, self.db.destination);
+        let request = rows::ReleaseRequest {
+            tenant,
+            destination,
+            query: None,
+            keys,
+            key_file: None,
+            job,
+            only_refused,
+            anyway: false,
+            decision: Some(decision()),
+        };
+        Ok(rows::release(&self.db.api, request).await.map(drop)?)
+    }
+
+    async fn write_off(&self, job: JobRef) -> Result<()> {
+        let (by, reason) = decision();
+        let cancel = jobs::CancelRequest {
+            id: Uuid::new_v4(),
+            by,
+            reason: Some(reason),
+            origin: String::new(),
+            logged_as: String::new(),
+        };
+        let request =
+            jobs::GiveUpRequest { rows: Some(RowsDecision::WrittenOff), dry_run: false, is_operator: true, cancel };
+        Ok(Box::pin(jobs::give_up(&self.db.api, job, &request)).await.map(drop)?)
+    }
+}

@@ -1,0 +1,213 @@
+"""Compares the source files in sql/ with a migrated database.
+
+    sql_sources.py migration URL NAME   writes what differs as the next migration, and applies it
+    sql_sources.py apply URL            only applies what differs; the tests do this to their template
+
+PostgreSQL is the judge of what differs. All sources are run in a transaction that is rolled back, and the catalog is compared
+before and after. So the layout of the files, and comments outside a body, never cause a migration.
+"""
+
+import json
+import os
+import re
+import subprocess
+import sys
+from dataclasses import dataclass
+from graphlib import TopologicalSorter
+from pathlib import Path
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+# The last migration of the latest release, whose hosts must run on through every generated migration.
+RELEASED_SCHEMA = 83
+# tests/prepare.sh knows a generated migration by this line.
+HEAD = "-- `make prepare` generated this migration from sql/. Edit the files there.\n"
+# Quoted bodies may call each other in circles. tests/prepare.sh checks them once all exist.
+UNCHECKED = "SET LOCAL check_function_bodies = off;\n"
+
+TOKEN = re.compile(r"--[^\n]*|'[^']*'|(\$\w*\$).*?\1|BEGIN ATOMIC.*?^END|;", re.DOTALL | re.MULTILINE)
+LEADING_COMMENTS = re.compile(r"\A(?:\s|--[^\n]*)*")
+CREATE = re.compile(r"CREATE (?:(FUNCTION|VIEW) (\w+)|(?:CONSTRAINT )?TRIGGER (\w+)\s.*?\bON (\w+))", re.DOTALL)
+
+# Each object as `DROP` names it, with the transaction that last defined it, its text and its privileges.
+OBJECTS = """
+CREATE TEMPORARY VIEW objects AS
+SELECT 'FUNCTION ' || oid::regprocedure AS name, xmin::text AS defined_by, coalesce(proacl, acldefault('f', proowner)) AS acl,
+       proowner AS owner, concat(pg_get_functiondef(oid), obj_description(oid, 'pg_proc')) AS text
+FROM pg_proc WHERE pronamespace = 'public'::regnamespace
+UNION ALL
+SELECT 'VIEW ' || relname, rule.xmin::text, relacl, relowner,
+       concat(pg_get_viewdef(ev_class), reloptions, ARRAY(SELECT description FROM pg_description WHERE objoid = ev_class ORDER BY objsubid))
+FROM pg_class JOIN pg_rewrite AS rule ON ev_class = pg_class.oid WHERE relnamespace = 'public'::regnamespace
+UNION ALL
+SELECT format('TRIGGER %s ON %s', tgname, tgrelid::regclass), xmin::text, NULL, NULL,
+       concat(pg_get_triggerdef(oid), obj_description(oid, 'pg_trigger'))
+FROM pg_trigger WHERE NOT tgisinternal;
+"""
+SNAPSHOT = """
+SELECT jsonb_object_agg(name, jsonb_build_object('defined_by', defined_by, 'text', text, 'grants', ARRAY(
+    SELECT ARRAY[privilege_type, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END]
+    FROM aclexplode(acl) WHERE grantee <> owner ORDER BY 1)))
+FROM objects;
+"""
+
+
+@dataclass
+class Source:
+    """The statement that creates a function, view or trigger, with the comments and grants that follow it."""
+
+    # Such as "FUNCTION wake_job" or "TRIGGER place ON looks".
+    name: str
+    file: Path
+    statements: list[str]
+
+    def replacing(self) -> str:
+        text = "\n".join(self.statements) + "\n"
+        if text.startswith("CREATE CONSTRAINT"):
+            return f"DROP {self.name.replace(' ', ' IF EXISTS ', 1)};\n{text}"
+        return text.replace("CREATE", "CREATE OR REPLACE", 1)
+
+
+@dataclass
+class Stored:
+    """An object as the catalog has it."""
+
+    defined_by: str
+    text: str
+    grants: list[list[str]]
+
+
+def statements(file: Path) -> list[str]:
+    text = file.read_text(encoding="utf-8-sig")
+    ends = [token.end() for token in TOKEN.finditer(text) if token[0] == ";"]
+    *found, rest = (LEADING_COMMENTS.sub("", text[start:end]) for start, end in zip([0, *ends], [*ends, None], strict=True))
+    if rest:
+        sys.exit(f"{file}: the last statement has no semicolon")
+    return found
+
+
+def read_sources() -> list[Source]:
+    """Returns all sources, each after those that PostgreSQL needs in order to create it."""
+    sources: dict[str, Source] = {}
+    for file in sorted((REPOSITORY / "sql").rglob("*.sql")):
+        source = None
+        for statement in statements(file):
+            if created := CREATE.match(statement):
+                name = f"{created[1]} {created[2]}" if created[1] else f"TRIGGER {created[3]} ON {created[4]}"
+                if name in sources:
+                    sys.exit(f"{file}: {name} is also defined in {sources[name].file}")
+                source = sources[name] = Source(name, file, [statement])
+            elif source and re.match(rf"(COMMENT|GRANT \w+|REVOKE \w+) ON (\w+ )?{source.name.split()[1]}\b", statement):
+                source.statements.append(statement)
+            else:
+                sys.exit(
+                    f"{file}: this statement does not belong here: {statement.splitlines()[0]}\n"
+                    "A source file has CREATE FUNCTION, CREATE VIEW and CREATE TRIGGER, without OR REPLACE, each followed by "
+                    "its own COMMENT, REVOKE and GRANT. Anything else belongs in a written migration."
+                )
+    needs = {}
+    for name, source in sources.items():
+        unquoted = TOKEN.sub(lambda token: token[0] if token[0].startswith("BEGIN") else " ", source.statements[0])
+        named = {f"{'FUNCTION' if call else 'VIEW'} {word}" for word, call in re.findall(r"(\w+)(\()?", unquoted)}
+        needs[name] = sorted(named & sources.keys() - {name})
+    return [sources[name] for name in TopologicalSorter(needs).static_order()]
+
+
+def run(url: str, script: str, end: str) -> list[str]:
+    """Runs the script in one transaction, as the owner of the tables. Returns the lines that it prints."""
+    begin = """BEGIN; SET LOCAL client_min_messages = warning;
+        SELECT set_config('role', tableowner, true) FROM pg_tables WHERE tablename = 'export_jobs' \\gset\n"""
+    psql = ["psql", "-XqAt", "-v", "ON_ERROR_STOP=1", url]
+    ran = subprocess.run(psql, input=f"{begin}{script}{end};\n", capture_output=True, text=True, check=False)
+    lines = ran.stdout.splitlines()
+    if ran.returncode != 0:
+        sys.exit("\n".join([*[line for line in lines if line.startswith("In ")][-1:], ran.stderr]))
+    return lines
+
+
+def snapshots(url: str, *steps: str) -> list[dict[str, Stored]]:
+    """Returns the catalog after each step. Nothing stays changed."""
+    # A savepoint gives each step a transaction id of its own.
+    script = UNCHECKED + OBJECTS + "".join(f"SAVEPOINT step;\n{step}{SNAPSHOT}" for step in steps)
+    found = [json.loads(line) for line in run(url, script, "ROLLBACK") if line.startswith("{")]
+    return [{name: Stored(**stored) for name, stored in snapshot.items()} for snapshot in found]
+
+
+def as_new(name: str, stored: Stored) -> str:
+    """Takes away the comment and the grants, which `OR REPLACE` would keep."""
+    lines = [f"COMMENT ON {name} IS NULL;", *revocations(name, stored.grants)]
+    if name.startswith("FUNCTION"):
+        lines.append(f"GRANT EXECUTE ON {name} TO PUBLIC;")
+    return "\n".join(lines) + "\n"
+
+
+def revocations(name: str, grants: list[list[str]]) -> list[str]:
+    return [f"REVOKE {privilege} ON {name.removeprefix('VIEW ')} FROM {role};" for privilege, role in grants]
+
+
+def difference(url: str) -> str:
+    """Returns the statements that make the database match the sources."""
+    sources = read_sources()
+    [before] = snapshots(url, "")
+    # Only a definition shows which signatures still have a source. Grants need the others to be gone.
+    definitions = [Source(source.name, source.file, source.statements[:1]) for source in sources]
+    [defined] = snapshots(url, located(definitions))
+    gone = [name for name in before if before[name].defined_by == defined[name].defined_by]
+    gone.sort(key=lambda name: (name.startswith("FUNCTION"), name))
+    names = {source.name for source in sources}
+    early = "".join(f"DROP {name};\n" for name in gone if name.partition("(")[0] in names)
+    late = "".join(f"DROP {name};\n" for name in gone if name.partition("(")[0] not in names)
+    [after] = snapshots(url, "".join(as_new(*item) for item in before.items()) + early + located(sources) + late)
+
+    signatures = {name.partition("(")[0]: name for name in after}
+    parts = [early]
+    for source in sources:
+        name = signatures[source.name]
+        old, new = before.get(name), after[name]
+        if not old:
+            parts.append(source.replacing())
+        elif (old.text, old.grants) != (new.text, new.grants):
+            lines = revocations(name, [grant for grant in old.grants if grant not in new.grants])
+            if ["EXECUTE", "PUBLIC"] in new.grants and ["EXECUTE", "PUBLIC"] not in old.grants:
+                lines.append(f"GRANT EXECUTE ON {name} TO PUBLIC;")
+            if not any(statement.startswith("COMMENT") for statement in source.statements):
+                lines.append(f"COMMENT ON {name} IS NULL;")
+            parts.append("\n".join([*lines, source.replacing()]))
+    return "\n".join(part for part in [*parts, late] if part)
+
+
+def located(sources: list[Source]) -> str:
+    """Has psql say where each statement is from, so that an error names its file."""
+    return "".join(f"\\echo In {each.file.relative_to(REPOSITORY)}, at {each.name}:\n{each.replacing()}" for each in sources)
+
+
+def write_migration(url: str, name: str) -> None:
+    if not re.fullmatch(r"[a-z0-9_]+", name):
+        sys.exit(f"{name!r} cannot name a migration; use small letters, digits and underscores")
+    if not (changes := difference(url)):
+        return
+    # A trigger that is only redefined is dropped with `IF EXISTS`.
+    dropped = re.findall(r"^DROP (?!\w+ IF EXISTS).*", changes, re.MULTILINE)
+    if dropped and not os.environ.get("MAY_DROP"):
+        advice = "sql/ no longer has these. If no released host needs them, repeat this with MAY_DROP=1."
+        sys.exit("\n".join([*dropped, advice]))
+    migrations = REPOSITORY / "migrations"
+    number = max(int(file.name[:4]) for file in migrations.glob("*.sql")) + 1
+    admission = f"INSERT INTO migration_compatibility (version, oldest_schema) VALUES ({number}, {RELEASED_SCHEMA});\n"
+    text = f"{HEAD}\n{UNCHECKED}\n{changes}\n{admission}"
+    run(url, text, "COMMIT")
+    (migrations / f"{number:04}_{name}.sql").write_text(text)
+    print(f"prepare: wrote migrations/{number:04}_{name}.sql", file=sys.stderr)
+
+
+def main() -> None:
+    match sys.argv[1:]:
+        case ["migration", url, name]:
+            write_migration(url, name)
+        case ["apply", url]:
+            run(url, UNCHECKED + difference(url), "COMMIT")
+        case _:
+            sys.exit(__doc__)
+
+
+if __name__ == "__main__":
+    main()
