@@ -41,4 +41,7 @@ GRANT INSERT (issuers) ON api_tokens TO waybill_api;
 ALTER TABLE kept_files ADD token_issued_by text;
 COMMENT ON COLUMN kept_files.token_issued_by IS 'The author of the job who had issued the token of the latest approval, if an author had.';
 
+ALTER TABLE problems ADD is_about_rows boolean NOT NULL DEFAULT false;
+COMMENT ON COLUMN problems.is_about_rows IS 'Only owed rows have raised it, so it says nothing new about the file, and ends no dismissal.';
+
 INSERT INTO migration_compatibility (version, oldest_schema) VALUES (87, 83);

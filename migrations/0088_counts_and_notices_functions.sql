@@ -297,7 +297,8 @@ BEGIN
     IF has_grown AND now.result = 'partly_accepted' THEN
         -- Without its state, an open problem is announced again.
         INSERT INTO public.problems (tenant_id, destination_id, delivery_key) VALUES (job.tenant_id, job.destination_id, public.owed_key(job))
-        ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE SET raised_at = excluded.raised_at, state = NULL;
+        ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL
+        DO UPDATE SET raised_at = excluded.raised_at, state = NULL, is_about_rows = false;
     END IF;
     -- For other jobs a look does this, but a purged job has none.
     IF job.purged_at IS NOT NULL AND earlier.result IS DISTINCT FROM now.result AND (job.status = 'Completed') = (now.result = 'refused') THEN
@@ -783,6 +784,177 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION tell_open_incidents IS 'Tells a new channel of the incidents that are open. Further failures from their causes make no message, so it would never hear of them.';
 
+CREATE OR REPLACE FUNCTION open_problem() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = NEW.job_id);
+BEGIN
+    -- Neither a deadline that passes nor the end of the rest of a set brings back what a person has dismissed.
+    IF (NEW.type = 'job.deadline_missed' OR own.rejection ->> 'code' = 'set_incomplete')
+       AND (SELECT state FROM file_state(NEW.tenant_id, owed_key(own))) IN ('dismissed', 'delivered') THEN
+        RETURN NULL;
+    END IF;
+    -- The update locks the row, so that the problem is not closed for the state that the delivery had before.
+    INSERT INTO problems (tenant_id, destination_id, delivery_key) VALUES (NEW.tenant_id, NEW.destination_id, owed_key(own))
+    ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE SET raised_at = excluded.raised_at, is_about_rows = false;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION open_problem IS 'Opens a problem for the delivery that an event is about, unless one is open.';
+
+CREATE OR REPLACE FUNCTION close_problems() RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    ended record;
+    problem problems;
+BEGIN
+    PERFORM settle_record(id)
+    FROM (SELECT id FROM row_records WHERE id = ANY (ARRAY(SELECT record_id FROM row_batches WHERE has_debts)) ORDER BY id FOR NO KEY UPDATE SKIP LOCKED) AS known;
+    -- An open problem of a dismissed file was about its rows.
+    FOR ended IN SELECT id, raised_at, job_id, CASE state WHEN 'dismissed' THEN 'rows_settled' ELSE state END AS state
+                 FROM open_problems WHERE state IN ('delivered', 'nothing_to_send', 'canceled', 'rows_settled', 'dismissed') LIMIT 1000 LOOP
+        SELECT * INTO problem FROM problems WHERE id = ended.id AND raised_at = ended.raised_at AND closed_at IS NULL FOR UPDATE SKIP LOCKED;
+        CONTINUE WHEN NOT FOUND;
+        IF problem.why IS NULL THEN
+            DELETE FROM problems WHERE id = problem.id;
+        ELSE
+            UPDATE problems SET closed_at = clock_timestamp(), closed_as = ended.state, job_id = ended.job_id
+            WHERE id = problem.id RETURNING * INTO problem;
+            PERFORM announce_closed_problem(problem);
+        END IF;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION close_problems IS 'Closes the problems whose file is no longer owed. One that was never announced leaves no row.';
+REVOKE ALL ON FUNCTION close_problems FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION close_problems TO waybill_recovery;
+
+CREATE OR REPLACE FUNCTION dismiss_problem(tenant uuid, named uuid, person text, reason text, OUT outcome text, OUT found_state text, OUT found_job uuid)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    key text := (SELECT owed_key(one) FROM export_jobs AS one WHERE tenant_id = tenant AND id = named);
+    of_set uuid;
+    problem problems;
+    needs_one boolean;
+BEGIN
+    SELECT * INTO problem FROM problems WHERE tenant_id = tenant AND closed_at IS NULL AND (id = named OR delivery_key = key) FOR UPDATE;
+    SELECT state, job_id, needs_person INTO found_state, found_job, needs_one FROM open_problems WHERE id = problem.id;
+    of_set := (SELECT member_of FROM export_jobs WHERE id = found_job);
+    IF NOT coalesce(needs_one, false) THEN
+        outcome := 'NothingToDismiss';
+    ELSIF found_state = 'unknown' THEN
+        outcome := 'OutcomeUnknown';
+    ELSIF found_state = 'rows_owed' THEN
+        outcome := 'RowsOwed';
+    ELSIF named NOT IN (problem.id, found_job, coalesce(of_set, found_job)) THEN
+        -- The person may not know what has happened since.
+        outcome := 'AnotherJob';
+    ELSE
+        outcome := 'Dismissed';
+        UPDATE problems SET closed_at = clock_timestamp(), closed_as = 'dismissed', dismissed_by = person, dismissed_because = reason,
+                            state = found_state, job_id = found_job, is_about_rows = false
+        WHERE id = problem.id RETURNING * INTO problem;
+        INSERT INTO audit (tenant_id, actor, action, target, detail)
+        VALUES (tenant, person, 'dismiss', coalesce(found_job, problem.destination_id)::text, jsonb_build_object('reason', reason));
+        PERFORM announce_closed_problem(problem);
+        PERFORM wake_set(of_set);
+        -- A dispute about one job hides what has gone wrong with another, and that still needs a person.
+        IF (SELECT state FROM delivery_state(tenant, problem.delivery_key)) IN ('unknown', 'failed', 'rejected', 'overdue') THEN
+            INSERT INTO problems (tenant_id, destination_id, delivery_key, incidents)
+            VALUES (tenant, problem.destination_id, problem.delivery_key, problem.incidents);
+            outcome := 'AnotherIsOpen';
+        END IF;
+    END IF;
+END $$;
+COMMENT ON FUNCTION dismiss_problem IS 'Records a person''s word that nobody needs to act on a problem, which is named by its own id or by that of its job. It changes no job.';
+REVOKE ALL ON FUNCTION dismiss_problem FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION dismiss_problem TO waybill_api;
+
+CREATE OR REPLACE FUNCTION file_state(tenant uuid, key text, OUT state text, OUT job uuid, OUT is_late boolean)
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    delivery deliveries;
+    latest problems;
+    own export_jobs;
+    missing export_jobs;
+    keys text[];
+    is_dismissed boolean;
+    refused uuid;
+BEGIN
+    SELECT * INTO delivery FROM deliveries WHERE tenant_id = tenant AND delivery_key = key;
+    SELECT * INTO latest FROM problems WHERE tenant_id = tenant AND delivery_key = key AND NOT is_about_rows
+    ORDER BY closed_at DESC NULLS FIRST LIMIT 1;
+    is_late := false;
+    keys := key || ARRAY(SELECT delivery_key FROM export_jobs WHERE member_of = delivery.original_job_id AND replaces_job_id IS NULL);
+    SELECT one.id INTO job
+    FROM export_jobs AS one JOIN events ON events.job_id = one.id
+    WHERE one.tenant_id = tenant AND one.delivery_key = ANY (keys) AND events.type = 'job.contradicted' AND events.detail ->> 'status' = one.status
+      AND NOT EXISTS (SELECT FROM problems AS dismissed
+                      WHERE dismissed.tenant_id = tenant AND dismissed.delivery_key = key AND dismissed.closed_as = 'dismissed'
+                        AND dismissed.state = 'contradicted' AND dismissed.raised_at >= events.recorded_at)
+    ORDER BY events.id DESC LIMIT 1;
+    IF FOUND THEN
+        state := 'contradicted';
+        RETURN;
+    END IF;
+    SELECT * INTO own FROM export_jobs WHERE tenant_id = tenant AND delivery_key = key
+    ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1;
+    -- A set stands as its first file that has not arrived, unless the set has ended without that file having failed.
+    IF cardinality(keys) > 1 AND own.status NOT IN ('Canceled', 'Stopped') AND NOT own.delivery_forgotten THEN
+        missing := (SELECT file.job FROM jobs_of_set(delivery.original_job_id) AS file WHERE (file.job).status <> 'Completed' ORDER BY place LIMIT 1);
+        IF missing.status IN ('Delivering', 'Failed', 'OutcomeUnknown')
+           OR (own.status IN ('Queued', 'Completed') AND (missing.status = 'Running' OR missing.replaces_job_id IS NOT NULL)) THEN
+            own := missing;
+        END IF;
+    END IF;
+    job := own.id;
+    -- Whatever goes wrong with the file after a dismissal opens a new problem, which is then the latest.
+    is_dismissed := coalesce(latest.closed_as = 'dismissed' AND latest.job_id = own.id, false);
+    IF own.status = 'Completed' THEN
+        SELECT one.id INTO refused FROM export_jobs AS one JOIN job_answers AS standing ON standing.job_id = one.id
+        WHERE one.tenant_id = tenant AND one.delivery_key = ANY (keys) AND standing.result = 'partly_accepted' AND has_open_refusals(one.id)
+        ORDER BY standing.raised_at DESC LIMIT 1;
+        IF FOUND THEN
+            SELECT 'rows_refused', refused INTO state, job;
+            RETURN;
+        END IF;
+        state := CASE WHEN is_dismissed AND latest.state = 'contradicted' THEN 'dismissed' ELSE 'delivered' END;
+        RETURN;
+    ELSIF own.status = 'OutcomeUnknown' THEN
+        state := 'unknown';
+    ELSIF own.status IN ('Queued', 'Running', 'Delivering') THEN
+        state := CASE WHEN own.replaces_job_id IS NOT NULL AND own.standing_order_id IS NULL
+                           AND latest.id IS NOT NULL AND latest.closed_at IS NULL THEN 'replacing'
+                      WHEN delivery.deadline_missed AND NOT is_dismissed THEN 'overdue'
+                      WHEN own.status = 'Queued' THEN 'waiting'
+                      ELSE 'sending' END;
+    ELSIF own.rejection ->> 'code' = 'nothing_to_send' THEN
+        -- An empty replacement does not make up for a file that had rows.
+        state := CASE WHEN is_dismissed THEN 'dismissed'
+                      WHEN latest.id IS NOT NULL AND latest.closed_as IS DISTINCT FROM 'nothing_to_send' AND EXISTS (
+                          SELECT FROM export_jobs AS one LEFT JOIN kept_files AS kept ON kept.job_id = one.id
+                          WHERE one.tenant_id = tenant AND one.delivery_key = key AND coalesce(one.row_count, kept.row_count) > 0)
+                      THEN 'rejected' ELSE 'nothing_to_send' END;
+    ELSIF is_dismissed THEN
+        state := 'dismissed';
+    ELSIF (own.status IN ('Canceled', 'Stopped') OR NOT is_owed(delivery)) AND NOT set_has_begun(delivery.original_job_id) THEN
+        state := 'canceled';
+    ELSIF own.resends IS NOT NULL AND own.publish_intended_at IS NULL AND NOT set_has_begun(delivery.original_job_id)
+          AND EXISTS (SELECT FROM export_jobs AS later,
+                           LATERAL (SELECT one FROM export_jobs AS one WHERE id = delivery.original_job_id) AS original
+                      WHERE later.resends = (original.one).resends AND later.status = 'Completed' AND follows_resend(later, original.one)) THEN
+        -- A later resend has delivered the file, so this one is no longer owed.
+        state := 'canceled';
+    ELSIF own.status = 'Rejected' THEN
+        state := 'rejected';
+    ELSIF awaits_standing_order(own) IS NOT NULL THEN
+        state := CASE WHEN delivery.deadline_missed THEN 'overdue' ELSE 'waiting' END;
+    ELSE
+        state := 'failed';
+    END IF;
+    is_late := coalesce(delivery.deadline_missed, false) AND state IN ('unknown', 'replacing', 'overdue', 'rejected', 'failed');
+END $$;
+COMMENT ON FUNCTION file_state IS 'How the file of a delivery stands, whatever has become of its rows since.';
+REVOKE ALL ON FUNCTION file_state FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION guard_replacement() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -812,6 +984,19 @@ BEGIN
     RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_replacement IS 'Skips a replacement whose turn was released, whose content is gone or whose set has ended. Any other gets the kept file, if there is one.';
+
+CREATE OR REPLACE FUNCTION raise_debts(of_record integer) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO problems (tenant_id, destination_id, delivery_key, is_about_rows)
+    SELECT job.tenant_id, job.destination_id, job.delivery_key, true
+    FROM row_batches AS origin JOIN export_jobs AS job ON job.id = origin.job_id
+    WHERE record_id = of_record AND has_debts AND (rows_dropped > 0 OR (SELECT true FROM rows_owed_by(origin) WHERE needs_person LIMIT 1))
+      -- The conflict would wait for whoever changes that problem, and they may be waiting for the record.
+      AND NOT EXISTS (SELECT FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND closed_at IS NULL)
+    ON CONFLICT DO NOTHING;
+END $$;
+COMMENT ON FUNCTION raise_debts IS 'Opens a problem for each file whose owed rows do not leave by themselves.';
+REVOKE ALL ON FUNCTION raise_debts FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION follow_receiver(own destination_versions, former destination_versions) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE

@@ -201,7 +201,8 @@ BEGIN
     IF has_grown AND now.result = 'partly_accepted' THEN
         -- Without its state, an open problem is announced again.
         INSERT INTO public.problems (tenant_id, destination_id, delivery_key) VALUES (job.tenant_id, job.destination_id, public.owed_key(job))
-        ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE SET raised_at = excluded.raised_at, state = NULL;
+        ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL
+        DO UPDATE SET raised_at = excluded.raised_at, state = NULL, is_about_rows = false;
     END IF;
     -- For other jobs a look does this, but a purged job has none.
     IF job.purged_at IS NOT NULL AND earlier.result IS DISTINCT FROM now.result AND (job.status = 'Completed') = (now.result = 'refused') THEN

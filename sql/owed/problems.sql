@@ -25,7 +25,7 @@ BEGIN
     END IF;
     -- The update locks the row, so that the problem is not closed for the state that the delivery had before.
     INSERT INTO problems (tenant_id, destination_id, delivery_key) VALUES (NEW.tenant_id, NEW.destination_id, owed_key(own))
-    ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE SET raised_at = excluded.raised_at;
+    ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE SET raised_at = excluded.raised_at, is_about_rows = false;
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION open_problem IS 'Opens a problem for the delivery that an event is about, unless one is open.';
@@ -52,7 +52,9 @@ DECLARE
 BEGIN
     PERFORM settle_record(id)
     FROM (SELECT id FROM row_records WHERE id = ANY (ARRAY(SELECT record_id FROM row_batches WHERE has_debts)) ORDER BY id FOR NO KEY UPDATE SKIP LOCKED) AS known;
-    FOR ended IN SELECT * FROM open_problems WHERE state IN ('delivered', 'nothing_to_send', 'canceled', 'rows_settled') LIMIT 1000 LOOP
+    -- An open problem of a dismissed file was about its rows.
+    FOR ended IN SELECT id, raised_at, job_id, CASE state WHEN 'dismissed' THEN 'rows_settled' ELSE state END AS state
+                 FROM open_problems WHERE state IN ('delivered', 'nothing_to_send', 'canceled', 'rows_settled', 'dismissed') LIMIT 1000 LOOP
         SELECT * INTO problem FROM problems WHERE id = ended.id AND raised_at = ended.raised_at AND closed_at IS NULL FOR UPDATE SKIP LOCKED;
         CONTINUE WHEN NOT FOUND;
         IF problem.why IS NULL THEN
@@ -91,7 +93,7 @@ BEGIN
     ELSE
         outcome := 'Dismissed';
         UPDATE problems SET closed_at = clock_timestamp(), closed_as = 'dismissed', dismissed_by = person, dismissed_because = reason,
-                            state = found_state, job_id = found_job
+                            state = found_state, job_id = found_job, is_about_rows = false
         WHERE id = problem.id RETURNING * INTO problem;
         INSERT INTO audit (tenant_id, actor, action, target, detail)
         VALUES (tenant, person, 'dismiss', coalesce(found_job, problem.destination_id)::text, jsonb_build_object('reason', reason));

@@ -20,7 +20,8 @@ DECLARE
     refused uuid;
 BEGIN
     SELECT * INTO delivery FROM deliveries WHERE tenant_id = tenant AND delivery_key = key;
-    SELECT * INTO latest FROM problems WHERE tenant_id = tenant AND delivery_key = key ORDER BY closed_at DESC NULLS FIRST LIMIT 1;
+    SELECT * INTO latest FROM problems WHERE tenant_id = tenant AND delivery_key = key AND NOT is_about_rows
+    ORDER BY closed_at DESC NULLS FIRST LIMIT 1;
     is_late := false;
     keys := key || ARRAY(SELECT delivery_key FROM export_jobs WHERE member_of = delivery.original_job_id AND replaces_job_id IS NULL);
     SELECT one.id INTO job
@@ -45,7 +46,7 @@ BEGIN
         END IF;
     END IF;
     job := own.id;
-    -- Whatever goes wrong after a dismissal opens a new problem, which is then the latest.
+    -- Whatever goes wrong with the file after a dismissal opens a new problem, which is then the latest.
     is_dismissed := coalesce(latest.closed_as = 'dismissed' AND latest.job_id = own.id, false);
     IF own.status = 'Completed' THEN
         SELECT one.id INTO refused FROM export_jobs AS one JOIN job_answers AS standing ON standing.job_id = one.id

@@ -109,8 +109,8 @@ REVOKE ALL ON FUNCTION returning_rows FROM PUBLIC;
 
 CREATE FUNCTION raise_debts(of_record integer) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    INSERT INTO problems (tenant_id, destination_id, delivery_key)
-    SELECT job.tenant_id, job.destination_id, job.delivery_key
+    INSERT INTO problems (tenant_id, destination_id, delivery_key, is_about_rows)
+    SELECT job.tenant_id, job.destination_id, job.delivery_key, true
     FROM row_batches AS origin JOIN export_jobs AS job ON job.id = origin.job_id
     WHERE record_id = of_record AND has_debts AND (rows_dropped > 0 OR (SELECT true FROM rows_owed_by(origin) WHERE needs_person LIMIT 1))
       -- The conflict would wait for whoever changes that problem, and they may be waiting for the record.

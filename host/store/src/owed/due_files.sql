@@ -19,7 +19,7 @@ SELECT jsonb_build_object(
                             SELECT CASE WHEN page.state = 'dismissed' THEN format('%s dismissed it: %s', dismissed_by, dismissed_because)
                                         WHEN state = page.state AND job_id IS NOT DISTINCT FROM page.job THEN why END
                             FROM problems WHERE id = page.problem OR (tenant_id = $1 AND delivery_key = page.key)
-                            ORDER BY closed_at DESC NULLS FIRST LIMIT 1) END)
+                            ORDER BY is_about_rows AND page.state = 'dismissed', closed_at DESC NULLS FIRST LIMIT 1) END)
         FROM (SELECT *, state = ANY ($5) AS went_wrong FROM due ORDER BY went_wrong DESC, due_at, destination, key LIMIT $6) AS page
         LEFT JOIN export_jobs AS job ON job.id = page.job
         ORDER BY page.went_wrong DESC, page.due_at, page.destination, page.key)) AS "files!: Json<DueFiles>"

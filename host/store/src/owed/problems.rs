@@ -207,7 +207,8 @@ pub async fn of_delivery(pool: &Pool, tenant: Uuid, key: &str) -> Result<Option<
         r#"-- store::problem_of_delivery
            SELECT coalesce(open.job_id, latest.job_id) AS job, coalesce(open.state <> 'unknown', false) AS "can_be_dismissed!",
                   dismissed_by AS "dismissed_by?", dismissed_because AS "dismissed_because?"
-           FROM (SELECT * FROM problems WHERE tenant_id = $1 AND delivery_key = $2 ORDER BY closed_at DESC NULLS FIRST LIMIT 1) AS latest
+           FROM (SELECT * FROM problems WHERE tenant_id = $1 AND delivery_key = $2 AND (closed_at IS NULL OR NOT is_about_rows)
+                 ORDER BY closed_at DESC NULLS FIRST LIMIT 1) AS latest
            LEFT JOIN open_problems AS open ON open.tenant_id = $1 AND open.delivery_key = $2
            WHERE open.needs_person OR closed_as = 'dismissed'"#,
         tenant,
