@@ -1497,6 +1497,8 @@ CREATE TABLE problems (
     dismissed_by text,
     -- That person's reason.
     dismissed_because text,
+    -- Only owed rows have raised it, so it says nothing new about the file, and ends no dismissal.
+    is_about_rows boolean DEFAULT false NOT NULL,
     CONSTRAINT ck_problems_closed CHECK (((closed_at IS NULL) = (closed_as IS NULL))),
     CONSTRAINT ck_problems_dismissed CHECK ((num_nonnulls(dismissed_by, dismissed_because) =
 CASE
@@ -3864,7 +3866,9 @@ DECLARE
 BEGIN
     PERFORM settle_record(id)
     FROM (SELECT id FROM row_records WHERE id = ANY (ARRAY(SELECT record_id FROM row_batches WHERE has_debts)) ORDER BY id FOR NO KEY UPDATE SKIP LOCKED) AS known;
-    FOR ended IN SELECT * FROM open_problems WHERE state IN ('delivered', 'nothing_to_send', 'canceled', 'rows_settled') LIMIT 1000 LOOP
+    -- An open problem of a dismissed file was about its rows.
+    FOR ended IN SELECT id, raised_at, job_id, CASE state WHEN 'dismissed' THEN 'rows_settled' ELSE state END AS state
+                 FROM open_problems WHERE state IN ('delivered', 'nothing_to_send', 'canceled', 'rows_settled', 'dismissed') LIMIT 1000 LOOP
         SELECT * INTO problem FROM problems WHERE id = ended.id AND raised_at = ended.raised_at AND closed_at IS NULL FOR UPDATE SKIP LOCKED;
         CONTINUE WHEN NOT FOUND;
         IF problem.why IS NULL THEN
@@ -4447,7 +4451,7 @@ BEGIN
     ELSE
         outcome := 'Dismissed';
         UPDATE problems SET closed_at = clock_timestamp(), closed_as = 'dismissed', dismissed_by = person, dismissed_because = reason,
-                            state = found_state, job_id = found_job
+                            state = found_state, job_id = found_job, is_about_rows = false
         WHERE id = problem.id RETURNING * INTO problem;
         INSERT INTO audit (tenant_id, actor, action, target, detail)
         VALUES (tenant, person, 'dismiss', coalesce(found_job, problem.destination_id)::text, jsonb_build_object('reason', reason));
@@ -4751,7 +4755,8 @@ DECLARE
     refused uuid;
 BEGIN
     SELECT * INTO delivery FROM deliveries WHERE tenant_id = tenant AND delivery_key = key;
-    SELECT * INTO latest FROM problems WHERE tenant_id = tenant AND delivery_key = key ORDER BY closed_at DESC NULLS FIRST LIMIT 1;
+    SELECT * INTO latest FROM problems WHERE tenant_id = tenant AND delivery_key = key AND NOT is_about_rows
+    ORDER BY closed_at DESC NULLS FIRST LIMIT 1;
     is_late := false;
     keys := key || ARRAY(SELECT delivery_key FROM export_jobs WHERE member_of = delivery.original_job_id AND replaces_job_id IS NULL);
     SELECT one.id INTO job
@@ -4776,7 +4781,7 @@ BEGIN
         END IF;
     END IF;
     job := own.id;
-    -- Whatever goes wrong after a dismissal opens a new problem, which is then the latest.
+    -- Whatever goes wrong with the file after a dismissal opens a new problem, which is then the latest.
     is_dismissed := coalesce(latest.closed_as = 'dismissed' AND latest.job_id = own.id, false);
     IF own.status = 'Completed' THEN
         SELECT one.id INTO refused FROM export_jobs AS one JOIN job_answers AS standing ON standing.job_id = one.id
@@ -6162,7 +6167,8 @@ BEGIN
     IF has_grown AND now.result = 'partly_accepted' THEN
         -- Without its state, an open problem is announced again.
         INSERT INTO public.problems (tenant_id, destination_id, delivery_key) VALUES (job.tenant_id, job.destination_id, public.owed_key(job))
-        ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE SET raised_at = excluded.raised_at, state = NULL;
+        ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL
+        DO UPDATE SET raised_at = excluded.raised_at, state = NULL, is_about_rows = false;
     END IF;
     -- For other jobs a look does this, but a purged job has none.
     IF job.purged_at IS NOT NULL AND earlier.result IS DISTINCT FROM now.result AND (job.status = 'Completed') = (now.result = 'refused') THEN
@@ -6912,7 +6918,7 @@ BEGIN
     END IF;
     -- The update locks the row, so that the problem is not closed for the state that the delivery had before.
     INSERT INTO problems (tenant_id, destination_id, delivery_key) VALUES (NEW.tenant_id, NEW.destination_id, owed_key(own))
-    ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE SET raised_at = excluded.raised_at;
+    ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE SET raised_at = excluded.raised_at, is_about_rows = false;
     RETURN NULL;
 END $$;
 
@@ -7275,8 +7281,8 @@ CREATE FUNCTION public.raise_debts(of_record integer) RETURNS void
     LANGUAGE plpgsql
     AS $$
 BEGIN
-    INSERT INTO problems (tenant_id, destination_id, delivery_key)
-    SELECT job.tenant_id, job.destination_id, job.delivery_key
+    INSERT INTO problems (tenant_id, destination_id, delivery_key, is_about_rows)
+    SELECT job.tenant_id, job.destination_id, job.delivery_key, true
     FROM row_batches AS origin JOIN export_jobs AS job ON job.id = origin.job_id
     WHERE record_id = of_record AND has_debts AND (rows_dropped > 0 OR (SELECT true FROM rows_owed_by(origin) WHERE needs_person LIMIT 1))
       -- The conflict would wait for whoever changes that problem, and they may be waiting for the record.
