@@ -33,6 +33,7 @@ pub mod server_check;
 pub mod standing;
 pub mod tenants;
 pub mod times;
+pub mod titles;
 mod unserved;
 mod waiting;
 pub mod words;

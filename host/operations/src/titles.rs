@@ -1,0 +1,85 @@
+//! What people call a delivery, such as `acme, orders of Tuesday`.
+//!
+//! A key that a person chose is a good name, and stays. A key that Waybill made is put into words.
+//! Such a title is for reading only: several deliveries can share it, and it changes as the days pass.
+
+use time::OffsetDateTime;
+use waybill_rules::job::delivery_key::partner_key;
+use waybill_rules::zone::{Zone, instant};
+
+use crate::words::{bounded, is_generated_key};
+
+/// The most characters of a key or a destination's name.
+const LONGEST: usize = 200;
+/// Names of schedules that say how often they run, and not what they send.
+const RHYTHMS: [&str; 7] = ["hourly", "daily", "nightly", "weekly", "monthly", "quarterly", "yearly"];
+
+/// The destination's name, and the delivery's. `created` is when its first job was created, and counts only for a key
+/// without any meaning. Days are those of `zone`, as seen at the time `now`.
+pub fn title(destination: &str, key: &str, created: OffsetDateTime, zone: &Zone, now: OffsetDateTime) -> String {
+    format!("{}, {}", bounded(destination, LONGEST), name(key, created, zone, now))
+}
+
+/// The title without the destination, such as `orders of Tuesday` or `PO-4711`.
+pub fn name(key: &str, created: OffsetDateTime, zone: &Zone, now: OffsetDateTime) -> String {
+    let known = partner_key(key);
+    let in_words = match scheduled(known) {
+        Some((schedule, at)) if RHYTHMS.contains(&schedule) => {
+            format!("{schedule} file of {}", day(at, zone, now))
+        }
+        Some((schedule, at)) => format!("{schedule} of {}", day(at, zone, now)),
+        None if is_generated_key(known) => {
+            format!("file of {} at {}", day(created, zone, now), zone.at(created).strftime("%R"))
+        }
+        None => return bounded(key, LONGEST),
+    };
+    // A resend or a file of a set has its own part after a slash.
+    let own = key.split_once('/').map(|(_, own)| format!(" ({})", own.replacen("resend-", "resend ", 1)));
+    bounded(&(in_words + &own.unwrap_or_default()), LONGEST)
+}
+
+/// A weekday is enough for today and the six days before it.
+pub fn day(at: OffsetDateTime, zone: &Zone, now: OffsetDateTime) -> String {
+    let (date, today) = (zone.at(at).date(), zone.at(now).date());
+    let format = match date.duration_until(today).as_hours() / 24 {
+        0..7 => "%A",
+        _ if date.year() == today.year() => "%-d %B",
+        _ => "%-d %B %Y",
+    };
+    date.strftime(format).to_string()
+}
+
+/// The schedule and the run that a key of `Schedule::default_key` names.
+fn scheduled(key: &str) -> Option<(&str, OffsetDateTime)> {
+    let (rest, mark) = key.rsplit_once('-')?;
+    let (schedule, run) = rest.rsplit_once('-')?;
+    let run = jiff::civil::DateTime::strptime("%Y%m%dT%H%M%SZ", run).ok()?.to_zoned(jiff::tz::TimeZone::UTC).ok()?;
+    (mark.len() == 8 && mark.bytes().all(|digit| digit.is_ascii_hexdigit())).then(|| (schedule, instant(&run)))
+}
+
+#[cfg(test)]
+mod tests {
+    use time::macros::datetime;
+
+    use super::*;
+
+    #[test]
+    fn a_machines_key_is_put_into_words_and_a_persons_stays() {
+        let berlin = Zone::try_from("Europe/Berlin".to_owned()).unwrap();
+        let (created, now) = (datetime!(2027-01-08 08:00 UTC), datetime!(2027-01-08 12:00 UTC));
+        for (key, called) in [
+            ("orders-20270105T050000Z-634cbfee", "orders of Tuesday"),
+            ("late-orders-20270104T233000Z-634cbfee", "late-orders of Tuesday"),
+            ("daily-20270105T050000Z-634cbfee/resend-1", "daily file of Tuesday (resend 1)"),
+            ("orders-20270101T050000Z-634cbfee", "orders of 1 January"),
+            ("orders-20270109T050000Z-634cbfee", "orders of 9 January"),
+            ("orders-20261229T050000Z-634cbfee", "orders of 29 December 2026"),
+            ("6f1c185c50004a4b8e0d3c1f9a7b2e55", "file of Friday at 09:00"),
+            ("PO-4711", "PO-4711"),
+            ("PO-4711/resend-1", "PO-4711/resend-1"),
+            ("orders-20270105T050000Z-eu", "orders-20270105T050000Z-eu"),
+        ] {
+            assert_eq!(title("acme", key, created, &berlin, now), format!("acme, {called}"));
+        }
+    }
+}
