@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-all quick upgrade-check check mutants-sql services plugins prepare lint deny clean-services package package-check chart-check examples simulation crash-matrix chaos fuzz mysql-check large-object-check scale-check bench bench-quick bench-api bench-console screenshots
+.PHONY: help demo test test-all quick upgrade-check check mutants-sql services plugins prepare lint deny clean-services package dist dist-check package-check chart-check examples simulation crash-matrix chaos fuzz mysql-check large-object-check scale-check bench bench-quick bench-api bench-console screenshots
 
 # What `cargo clippy -- -D warnings` sets. With it, `cargo doc` takes our crates as clippy has checked them, and does not check them again.
 AS_CLIPPY = RUSTC_WORKSPACE_WRAPPER=$$(rustc --print sysroot)/bin/clippy-driver CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__
@@ -11,7 +11,7 @@ help: ## This list.
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1|\2/' | column -t -s '|'
 
 demo: ## A delivery from beginning to end, with a private PostgreSQL and private OpenSSH servers.
-	@tests/setup.sh packages
+	@tests/setup.sh demo
 	@cargo run --release --bin waybill -- demo
 
 test: ## All set-up, then the tests of every guarantee. Stops at the end what it started.
@@ -30,14 +30,20 @@ upgrade-check: ## Builds the latest release, whose host must deliver through our
 check: ## Formatting, lints and unit tests of the crates that you changed, or of CRATES="store rules".
 	@tests/check.sh $(CRATES)
 
-package: ## A Debian package, in target/package.
-	@cargo build --release --locked --bin waybill
+package: ## A Debian package, in target/package. PROGRAM=PATH packs a program that is already built.
+	@$(if $(PROGRAM),,cargo build --release --locked --bin waybill)
 	@deploy/package.sh
 
-package-check: package ## Installs it in a new Debian root, and delivers a file there, also as the Helm chart runs it. Needs root.
-	@tests/setup.sh tools
-	@tests/setup.sh helm
-	@deploy/package-check.sh
+dist: package ## The tarball, the Debian and conda packages, the image and SHA256SUMS, in target/dist. Needs micromamba.
+	@tests/setup.sh dist
+	@deploy/dist.sh
+
+dist-check: dist ## Installs each in a new Debian root and delivers a file there, and lints the release workflow. Needs root.
+	@tests/setup.sh dist-check
+	@target/tools/actionlint/actionlint .github/workflows/*.yml
+	@deploy/dist-check.sh
+
+package-check: dist-check
 
 chart-check: ## Lints the Helm chart, and validates what it renders. Needs helm or micromamba.
 	@tests/setup.sh tools
@@ -115,7 +121,7 @@ lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@target/tools/python/bin/ruff check --quiet --no-cache tests/bench tests/tools tests/servers tests/released plugins/python/*.py plugins/examples/workbook host/src/cli/plugin/build/python host/tests/installed/plugin_commands/mistakes.py
 	@target/tools/python/bin/ruff check --quiet --no-cache --line-length 120 host/src/cli/plugin/template/python
 	@tests/setup.sh bench
-	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released tests/tools/write_schema.py tests/tools/sql_sources.py tests/tools/kubelet.py
+	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released tests/tools/write_schema.py tests/tools/sql_sources.py tests/tools/kubelet.py tests/tools/chart_references.py
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports plugins/examples/workbook/builder
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports host/src/cli/plugin/{build,template}/python
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports tests/tools/clients

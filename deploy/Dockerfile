@@ -1,15 +1,18 @@
-# No container engine has built this. `make package-check` runs its account, variables and entry point in a new Debian root.
-# From the repository's root:
+# No container engine has built this. `make dist` reads the last stage, and makes that image without an engine.
+# From the repository's root, with BuildKit:
 #   docker build -f deploy/Dockerfile -t waybill .
 FROM rust:1.95-bookworm AS build
+RUN rustup target add wasm32-unknown-unknown
 WORKDIR /source
 COPY . .
-RUN make package
+# The caches outlive a change of the sources, so only the changed crates are compiled again.
+RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked --mount=type=cache,target=/source/target,sharing=locked \
+    make package && cp target/package/*.deb /
 
 FROM debian:bookworm-slim
 # Kubernetes can tell that a user is not root only by its number.
 RUN groupadd --gid 10001 waybill && useradd --uid 10001 --gid 10001 --home-dir /var/lib/waybill --shell /usr/sbin/nologin waybill
-COPY --from=build /source/target/package/*.deb /tmp/
+COPY --from=build /*.deb /tmp/
 RUN apt-get update && apt-get install -y --no-install-recommends /tmp/*.deb && rm -rf /tmp/*.deb /var/lib/apt/lists
 USER 10001:10001
 WORKDIR /var/lib/waybill

@@ -77,6 +77,17 @@ groups:
           or sum by (job, namespace) (increase(waybill_leases_lost_total[1h])) > 5
         labels: { severity: warning }
         annotations: { summary: "Workers keep dying, or stall for longer than their lease." }
+      # The purge is no host, so its result comes from kube-state-metrics, or from node_exporter's collector for systemd.
+      - alert: WaybillPurgeFails
+        expr: >-
+          group by (job, namespace, instance) (node_systemd_unit_state{name="waybill-purge.service", state="failed"} == 1)
+          or group by (job, namespace, cronjob) (
+            kube_cronjob_status_last_schedule_time{cronjob=~".*waybill.*-purge"}
+            unless kube_cronjob_status_last_successful_time >= kube_cronjob_status_last_schedule_time
+          )
+        for: 3h
+        labels: { severity: warning }
+        annotations: { summary: "The latest purge has not succeeded, so history stays longer than it should." }
       - alert: WaybillDoctorFinding
         expr: >-
           max by (job, namespace, check) (waybill_doctor_findings{

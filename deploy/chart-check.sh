@@ -9,7 +9,9 @@ trap 'rm -f "$rendered"' EXIT
 for values in "$chart"/ci/*-values.yaml; do
     target/tools/helm/helm lint --strict --quiet "$chart" --values "$values"
     target/tools/helm/helm template waybill "$chart" --values "$values" >"$rendered"
+    # It warns that it has no schemas for HTTPRoute and ServiceMonitor, which are not part of Kubernetes.
     target/tools/python/bin/kubernetes-validate --strict --quiet "$rendered"
+    target/tools/python/bin/python tests/tools/chart_references.py "$rendered"
 done
 
 if target/tools/helm/helm template waybill "$chart" --values "$values" --set http.prot=1 >"$rendered" 2>&1 || ! grep -q prot "$rendered"; then

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # `make package`: puts the built program into target/package/waybill_VERSION_ARCHITECTURE.deb.
+# PROGRAM names another program than target/release/waybill.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 umask 022
@@ -7,16 +8,21 @@ umask 022
 out=$PWD/target/package
 root=$out/debian/waybill
 program=$root/usr/bin/waybill
+manual=$root/usr/share/doc/waybill
 rm -rf "$out"
-install -D -s target/release/waybill "$program"
+install -D -s "${PROGRAM:-target/release/waybill}" "$program"
 install -D -t "$root/usr/sbin" deploy/debian/waybill-admin
 install -D -t "$root/DEBIAN" deploy/debian/{postinst,prerm}
 install -D -m 644 -t "$root/etc/waybill" deploy/debian/waybill.toml
 install -D -m 644 -t "$root/lib/systemd/system" deploy/debian/*.{service,timer}
-install -D -m 644 -t "$root/usr/share/doc/waybill" README.md CHANGELOG.md
-install -D -m 644 -t "$root/usr/share/doc/waybill/deploy" deploy/{alerts.yml,grafana.json,nginx.conf}
-cp -r docs "$root/usr/share/doc/waybill/"
-cat LICENSE-* >"$root/usr/share/doc/waybill/copyright"
+
+# The manual and the examples and files that it sends a user to, at the paths that its links expect.
+mkdir -p "$manual"
+tar --create --mode=u+w,go=rX --exclude={target,node_modules,__pycache__,'*.wasm'} \
+    {README,CHANGELOG,SECURITY,ARCHITECTURE}.md LICENSE-* docs wit plugins/{README.md,bundles,examples} \
+    deploy/{alerts.yml,grafana.json,nginx.conf,debian,helm} | tar --extract --no-same-owner --directory "$manual"
+deploy/notices.sh >"$manual/LICENSE-THIRD-PARTY"
+cat "$manual"/LICENSE-* >"$manual/copyright"
 
 "$program" man "$root/usr/share/man/man1"
 gzip -9n "$root"/usr/share/man/man1/*

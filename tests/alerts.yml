@@ -34,3 +34,26 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: staging, channel: broker }
             exp_annotations: { summary: "The outbox has given up on entries for broker." }
+  - name: a purge has failed, has never succeeded or has failed under systemd; others have succeeded, still run or are not ours
+    interval: 1m
+    input_series:
+      - { series: 'kube_cronjob_status_last_schedule_time{namespace="failed", cronjob="waybill-purge"}', values: 200x240 }
+      - { series: 'kube_cronjob_status_last_successful_time{namespace="failed", cronjob="waybill-purge"}', values: 110x240 }
+      - { series: 'kube_cronjob_status_last_schedule_time{namespace="never", cronjob="shop-waybill-purge"}', values: 200x240 }
+      - { series: 'kube_cronjob_status_last_schedule_time{namespace="well", cronjob="waybill-purge"}', values: 200x240 }
+      - { series: 'kube_cronjob_status_last_successful_time{namespace="well", cronjob="waybill-purge"}', values: 210x240 }
+      - { series: 'kube_cronjob_status_last_schedule_time{namespace="runs", cronjob="waybill-purge"}', values: 100x200 200x40 }
+      - { series: 'kube_cronjob_status_last_successful_time{namespace="runs", cronjob="waybill-purge"}', values: 110x240 }
+      - { series: 'kube_cronjob_status_last_schedule_time{namespace="failed", cronjob="cache-purge"}', values: 200x240 }
+      - { series: 'node_systemd_unit_state{instance="a", name="waybill-purge.service", state="failed"}', values: 1x240 }
+      - { series: 'node_systemd_unit_state{instance="b", name="waybill-purge.service", state="failed"}', values: 0x240 }
+    alert_rule_test:
+      - eval_time: 4h
+        alertname: WaybillPurgeFails
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: failed, cronjob: waybill-purge }
+            exp_annotations: &purge { summary: "The latest purge has not succeeded, so history stays longer than it should." }
+          - exp_labels: { severity: warning, namespace: never, cronjob: shop-waybill-purge }
+            exp_annotations: *purge
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations: *purge

@@ -3,6 +3,9 @@
 #
 #   tests/setup.sh            packages that are missing, then the partners' servers and the plugins
 #   tests/setup.sh packages   only the packages: installs them as root, else says what to install
+#   tests/setup.sh demo       only the packages that the build and the demo use
+#   tests/setup.sh dist       only what `make dist` uses, into target/tools; it needs micromamba
+#   tests/setup.sh dist-check only what `make dist-check` uses, into target/tools; it needs micromamba
 #   tests/setup.sh plugins    only the plugins, into target/plugins
 #   tests/setup.sh servers    only the servers that are Python packages, those for FTPS, nginx and Azurite, into target/servers
 #   tests/setup.sh stores     only SeaweedFS and MinIO, into target/servers; it needs micromamba
@@ -39,19 +42,26 @@ postgres_programs() {
 # The newest of Debian's PostgreSQL servers that is installed, or else that of Debian 12.
 postgres_version() { { echo 15; ls /usr/lib/postgresql 2>/dev/null || true; } | sort -n | tail -n 1; }
 
-packages() {
-    local missing=()
+# The Debian packages that install_missing will install.
+missing=()
+
+find_missing_for_demo() {
+    command -v cargo >/dev/null || fail "cargo was not found; install Rust from https://rustup.rs"
+    command -v cc >/dev/null || missing+=(build-essential)
+    if ! rustup_target && ! debian_guest_compiler; then missing+=(rustc-web cargo-web rust-web-src lld); fi
     { [ -n "$(postgres_programs)" ] && command -v psql >/dev/null; } || missing+=(postgresql postgresql-client)
-    compgen -G '/usr/share/postgresql/*/extension/plpgsql_check.control' >/dev/null || missing+=("postgresql-$(postgres_version)-plpgsql-check")
-    { [ -x /usr/sbin/mariadbd ] && command -v mariadb >/dev/null; } || missing+=(mariadb-server-core mariadb-client-core)
     [ -x /usr/sbin/sshd ] || missing+=(openssh-server)
     { command -v sftp && command -v ssh-keygen; } >/dev/null || missing+=(openssh-client)
+}
+
+packages() {
+    find_missing_for_demo
+    compgen -G '/usr/share/postgresql/*/extension/plpgsql_check.control' >/dev/null || missing+=("postgresql-$(postgres_version)-plpgsql-check")
+    { [ -x /usr/sbin/mariadbd ] && command -v mariadb >/dev/null; } || missing+=(mariadb-server-core mariadb-client-core)
     # What partners read encrypted files and archives with.
     { command -v gpg && command -v gpg-agent; } >/dev/null || missing+=(gpg gpg-agent)
     command -v 7zz >/dev/null || command -v 7z >/dev/null || missing+=(7zip)
     command -v zip >/dev/null || missing+=(zip)
-    command -v cc >/dev/null || missing+=(build-essential pkg-config)
-    if ! rustup_target && ! debian_guest_compiler; then missing+=(rustc-web cargo-web rust-web-src lld); fi
     wasi_target
     command -v node >/dev/null || missing+=(nodejs)
     command -v npm >/dev/null || missing+=(npm)
@@ -74,7 +84,32 @@ packages() {
     command -v rclone >/dev/null || missing+=(rclone)
     # Without ensurepip a virtual environment has no pip.
     python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3 python3-venv)
-    command -v cargo >/dev/null || fail "cargo was not found; install Rust from https://rustup.rs"
+    install_missing
+}
+
+dist_tools() {
+    local tool
+    command -v dpkg-shlibdeps >/dev/null || missing+=(dpkg-dev)
+    for tool in jq mmdebstrap umoci; do command -v $tool >/dev/null || missing+=("$tool"); done
+    # Without root, mmdebstrap works in a user namespace.
+    [ "$(id -u)" -eq 0 ] || command -v newuidmap >/dev/null || missing+=(uidmap)
+    install_missing
+    link_tool rattler-build rattler-build 0.63
+}
+
+dist_check_tools() {
+    local tool
+    # With shellcheck, actionlint also checks the workflow's commands.
+    for tool in jq mmdebstrap shellcheck skopeo umoci; do command -v $tool >/dev/null || missing+=("$tool"); done
+    command -v ip >/dev/null || missing+=(iproute2)
+    python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3 python3-venv)
+    install_missing
+    python_packages tools
+    link_helm
+    link_tool actionlint actionlint 1.7
+}
+
+install_missing() {
     if [ ${#missing[@]} -eq 0 ]; then
         step "no package is missing"
         return
@@ -90,7 +125,7 @@ packages() {
         printf '#!/bin/sh\nexit 101\n' >/usr/sbin/policy-rc.d
         chmod +x /usr/sbin/policy-rc.d
     fi
-    if [ ! -e /etc/postgresql-common/createcluster.conf ]; then
+    if [[ ${missing[*]} == *postgresql* ]] && [ ! -e /etc/postgresql-common/createcluster.conf ]; then
         mkdir -p /etc/postgresql-common
         printf 'create_main_cluster = false\n' >/etc/postgresql-common/createcluster.conf
     fi
@@ -230,12 +265,15 @@ cargo_deny() {
     if command -v cargo-deny >/dev/null; then dirname "$(command -v cargo-deny)"; else conda_package cargo-deny 0.19; fi
 }
 
-link_helm() {
+link_helm() { link_tool helm kubernetes-helm 4.2; }
+
+# Makes target/tools/$1/$1 the program on the PATH, or else that of conda-forge's package $2 in version $3.
+link_tool() {
     local programs
-    if command -v helm >/dev/null; then programs=$(dirname "$(command -v helm)"); else programs=$(conda_package kubernetes-helm 4.2); fi
+    if command -v "$1" >/dev/null; then programs=$(dirname "$(command -v "$1")"); else programs=$(conda_package "$2" "$3"); fi
     mkdir -p target/tools
     # Running tests may be using the link.
-    [ "$(readlink target/tools/helm)" = "$programs" ] || ln -sfn "$programs" target/tools/helm
+    [ "$(readlink "target/tools/$1")" = "$programs" ] || ln -sfn "$programs" "target/tools/$1"
 }
 
 # Nothing here calls Cargo, so it can run beside a build.
@@ -390,6 +428,9 @@ schema() {
 case "${1:-all}" in
     all) packages; plugins; servers; tools tools ;;
     packages) packages ;;
+    demo) find_missing_for_demo; install_missing ;;
+    dist) dist_tools ;;
+    dist-check) dist_check_tools ;;
     plugins) plugins ;;
     servers) servers ;;
     stores) stores ;;
@@ -404,5 +445,5 @@ case "${1:-all}" in
     stop) stop_services ;;
     clean) clean_services ;;
     schema) schema ;;
-    *) fail "unknown: $1 (packages, plugins, servers, tools, bench, examples, downloads, cargo-deny, newest, mysql, stores, helm, services, stop, clean, schema, or nothing for all set-up)" ;;
+    *) fail "unknown: $1 (packages, demo, dist, dist-check, plugins, servers, tools, bench, examples, downloads, cargo-deny, newest, mysql, stores, helm, services, stop, clean, schema, or nothing for all set-up)" ;;
 esac

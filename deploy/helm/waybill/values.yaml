@@ -1,7 +1,7 @@
 # docs/guides/operation/kubernetes.md explains these values. The chart creates no Secret, so no password is in a release.
 
 image:
-  # Required. Build it from deploy/Dockerfile.
+  # Required. Where you have pushed the image.
   repository: ""
   # By default, the chart's appVersion.
   tag: ""
@@ -70,6 +70,16 @@ shutdownSeconds: 60
 resources:
   requests: { cpu: 250m, memory: 256Mi }
 
+# People reach the hosts through a Gateway, or through an ingress.
+httpRoute:
+  enabled: false
+  # The Gateway, and its listener for HTTPS: [{ name: public, namespace: gateway, sectionName: https }]
+  parentRefs: []
+  host: ""
+  # The time limit of a request. "0s" means none, which uploads and streams of events need. Empty leaves it to the Gateway.
+  timeout: 0s
+  annotations: {}
+
 ingress:
   enabled: false
   className: ""
@@ -77,12 +87,24 @@ ingress:
   tlsSecret: ""
   annotations: {}
 
+# For the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  # The Secret whose key `token` has a token with the role `reader` for all tenants.
+  tokenSecret: waybill-metrics
+  # The labels by which your Prometheus selects its monitors.
+  labels: {}
+  # Required with http.tlsSecret: { serverName: waybill.example.com }, and `ca` if the authority is private.
+  tlsConfig: {}
+
 networkPolicy:
   # If there are any, only these peers can reach the hosts. Name the proxies and Prometheus.
   from: []
 
 serviceAccount:
-  # For example, those that give the pods a role for a bucket.
+  # An account of your own, for the hosts and the jobs. Otherwise the chart makes one, and a second for the migration job.
+  name: ""
+  # For the accounts that the chart makes. For example, those that give the pods a role for a bucket or a database's proxy.
   annotations: {}
 
 podSecurityContext:

@@ -1,4 +1,4 @@
-# The least that an installation sets, and one bundle. `make package-check` runs this.
+# The least that an installation sets, and one bundle. `make dist-check` runs this.
 image: { repository: registry.example.com/waybill }
 database: { url: "postgres://localhost/waybill" }
 http: { trustedProxies: [10.0.0.0/8] }

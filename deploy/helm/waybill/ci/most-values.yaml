@@ -11,7 +11,9 @@ bundles:
   path: current/partners
 secrets: [webhooks, database.ca]
 data: { storageClass: fast }
-ingress: { enabled: true, className: nginx, host: waybill.example.com, tlsSecret: public-tls, annotations: { a: b } }
+ingress: { enabled: true, className: traefik, host: waybill.example.com, tlsSecret: public-tls, annotations: { a: b } }
+httpRoute: { enabled: true, parentRefs: [{ name: public, namespace: gateway, sectionName: https }], host: waybill.example.com }
+serviceMonitor: { enabled: true, labels: { release: prometheus }, tlsConfig: { serverName: waybill.example.com } }
 networkPolicy: { from: [{ namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: ingress } } }] }
 serviceAccount: { annotations: { a: b } }
 env: [{ name: WAYBILL_WORKER_CONCURRENCY, value: "16" }]

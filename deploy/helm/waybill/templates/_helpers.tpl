@@ -3,6 +3,11 @@
 {{ contains "waybill" .Release.Name | ternary .Release.Name (printf "%s-waybill" .Release.Name) | trunc 44 | trimSuffix "-" }}
 {{- end }}
 
+{{/* The account of the hosts and of the purge. */}}
+{{- define "waybill.account" -}}
+{{ .Values.serviceAccount.name | default (include "waybill.name" .) | quote }}
+{{- end }}
+
 {{/* Selects the hosts, and not the pods of the jobs. */}}
 {{- define "waybill.hosts" -}}
 app.kubernetes.io/name: waybill
@@ -31,7 +36,7 @@ initContainers: {{ toJson . }}
 
 {{/* What all containers have in common. */}}
 {{- define "waybill.container" -}}
-image: "{{ required "set image.repository to the image that you built from deploy/Dockerfile" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+image: "{{ required "set image.repository to where you have pushed the image" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 resources: {{ toJson .Values.resources }}
 terminationMessagePolicy: FallbackToLogsOnError

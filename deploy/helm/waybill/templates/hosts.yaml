@@ -35,7 +35,7 @@ spec:
       annotations: {{ merge $checksum .Values.podAnnotations | toJson }}
     spec:
       {{- include "waybill.pod" . | nindent 6 }}
-      serviceAccountName: {{ $name }}
+      serviceAccountName: {{ include "waybill.account" . }}
       affinity: {{ toJson .Values.affinity }}
       topologySpreadConstraints: {{ toJson .Values.topologySpreadConstraints }}
       terminationGracePeriodSeconds: {{ add .Values.shutdownSeconds 30 }}

@@ -14,6 +14,7 @@ kind: Service
 metadata:
   name: {{ $name }}-hosts
   labels: {{- include "waybill.labels" . | nindent 4 }}
+    app.kubernetes.io/component: host
 spec:
   clusterIP: None
   publishNotReadyAddresses: true

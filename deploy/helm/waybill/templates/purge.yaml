@@ -15,6 +15,7 @@ spec:
           labels: {{- include "waybill.labels" . | nindent 12 }}
         spec:
           {{- include "waybill.pod" . | nindent 10 }}
+          serviceAccountName: {{ include "waybill.account" . }}
           restartPolicy: Never
           containers:
             - name: purge
