@@ -15,13 +15,14 @@ BEGIN
     JOIN answer_folders AS folder ON folder.destination_id = own.id
     WHERE coalesce(expires_at < clock_timestamp(), true)
       AND (tried_at IS NULL OR requested_at > tried_at OR destinations.updated_at > tried_at
-           -- A round takes a session, so jobs get a turn before it goes on.
-           OR (due_at > tried_at AND due_at < clock_timestamp() - CASE
-                  WHEN EXISTS (SELECT FROM export_jobs WHERE destination_id = own.id AND status = 'Queued') THEN interval '30 seconds' ELSE interval '0' END)
-           OR tried_at < clock_timestamp() - make_interval(secs => greatest((rules #>> '{answers,every_seconds}')::float8, CASE WHEN EXISTS (
+           -- A round takes a session, so jobs get a turn before it goes on, however short `every_seconds` is.
+           OR CASE WHEN due_at > tried_at AND due_at < clock_timestamp()
+              THEN due_at < clock_timestamp() - interval '30 seconds'
+                   OR NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = own.id AND status = 'Queued')
+              ELSE tried_at < clock_timestamp() - make_interval(secs => greatest((rules #>> '{answers,every_seconds}')::float8, CASE WHEN EXISTS (
                   SELECT FROM quotes WHERE destination_id = own.id AND kind = 'key'
                     AND authorized_at > statement_timestamp() - make_interval(secs => (rules #>> '{answers,period_seconds}')::float8))
-              THEN 0 ELSE 3600 END)))
+                  THEN 0 ELSE 3600 END)) END)
     ORDER BY tried_at NULLS FIRST LIMIT 1 FOR UPDATE OF folder SKIP LOCKED;
     UPDATE answer_folders SET token = new_token, expires_at = clock_timestamp() + lease, tried_at = clock_timestamp() WHERE destination_id = destination;
 END $$;

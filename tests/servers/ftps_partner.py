@@ -1,11 +1,13 @@
 """Starts an FTPS server of one of four makers on loopback, with a configuration as a partner would write it.
 
 Arguments: the port, the product, and any of `implicit`, `tls13` (nothing older) and `refusing` (existing files stay).
-pyftpdlib also takes `no-COMMAND`, which it then refuses, and Pure-FTPd takes `short`, with which it lists only five files.
+pyftpdlib also takes `no-COMMAND`, which it then refuses, and `closed-EPSV`, with which EPSV names a closed port.
+Pure-FTPd takes `short`, with which it lists only five files.
 It serves the folder `files` to the user `ftp`, with the password in `password` and the certificate and key in `server.pem`.
 """
 
 import os
+import socket
 import subprocess
 import sys
 import tempfile
@@ -89,6 +91,10 @@ def pyftpdlib() -> None:
     from pyftpdlib.handlers import TLS_FTPHandler
     from pyftpdlib.servers import FTPServer
 
+    # It does not listen, and keeps others from getting its port.
+    closed = socket.socket()
+    closed.bind(("127.0.0.1", 0))
+
     class Handler(TLS_FTPHandler):
         authorizer = DummyAuthorizer()
         certfile = str(identity)
@@ -98,6 +104,8 @@ def pyftpdlib() -> None:
         def pre_process_command(self, line: str, cmd: str, arg: str) -> None:
             if f"no-{cmd}" in options:
                 self.respond("522 Use another protocol." if cmd == "EPSV" else "502 Not implemented.")
+            elif cmd == "EPSV" and "closed-EPSV" in options:
+                self.respond(f"229 Entering extended passive mode (|||{closed.getsockname()[1]}|).")
             else:
                 super().pre_process_command(line, cmd, arg)
 

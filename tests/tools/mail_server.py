@@ -1,7 +1,7 @@
 """Receives mail on loopback with aiosmtpd, reads it with Python's own parser, and prints a JSON line for each.
 
 It asks for STARTTLS with the key and certificate in mail.pem, and for the login waybill with the password "open sesame".
-It has no mailbox whose name begins with "gone".
+It has no mailbox whose name begins with "gone". While the file oauth-only exists, it offers no login with a password.
 """
 
 import email
@@ -10,6 +10,7 @@ import json
 import ssl
 import sys
 import threading
+from pathlib import Path
 
 from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import AuthResult
@@ -21,6 +22,12 @@ def tell(**line):
 
 
 class Handler:
+    async def handle_EHLO(self, _server, session, _envelope, name, replies):
+        session.host_name = name
+        if Path("oauth-only").exists():
+            return ["250-AUTH XOAUTH2" if reply.startswith("250-AUTH") else reply for reply in replies]
+        return replies
+
     async def handle_RCPT(self, _server, _session, envelope, address, _options):
         if address.startswith("gone"):
             return "550 No such mailbox"

@@ -196,6 +196,14 @@ impl SourceError {
             | Self::Unreadable { .. } => None,
         }
     }
+
+    /// The error for a connection that failed because the database at `at` has only TLS that we do not speak.
+    fn of_unsupported_tls(query: &str, at: &str, cause: &std::io::Error) -> Option<Self> {
+        let what = waybill_tls::unsupported(cause.get_ref()?.downcast_ref()?)?;
+        let why =
+            format!("no TLS can be set up with the database at {at}, because {what}. Or reach it through a tunnel");
+        Some(Self::Address { query: query.to_owned(), why })
+    }
 }
 
 /// Leaves out the connections, whose addresses contain passwords.

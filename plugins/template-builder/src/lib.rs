@@ -92,7 +92,10 @@ impl Builder for TemplateBuilder {
         let rendered = compile(&source)?.render(&environment, values, &mut lines);
         // A query that failed looks to the template like one that ended.
         let rows = queries.rows_read()?;
-        rendered.map_err(|error| format!("line {} of the file: {}", lines.number(), described(&error)))?;
+        rendered.map_err(|error| {
+            let place = queries.place().unwrap_or_else(|| format!("while writing line {}", lines.number()));
+            format!("{place}: {}", described(&error))
+        })?;
         lines.finish()?;
         match reference.word() {
             Some(word) => output.reference(word)?,

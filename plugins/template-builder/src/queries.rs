@@ -31,6 +31,8 @@ struct Log {
     /// By the query's name and parameters.
     passes: BTreeMap<(String, String), Tally>,
     failure: Option<Failure>,
+    /// The number of the main query's row that was read last, unless a pass has ended since.
+    last_row: Option<usize>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -72,6 +74,11 @@ impl Queries {
         let has_main = log.passes.keys().any(|(name, _)| *name == self.main);
         let counted = log.passes.iter().filter(|((name, _), _)| !has_main || *name == self.main);
         log.failure.clone().map_or(Ok(counted.map(|(_, tally)| tally.rows as u64).sum()), Err)
+    }
+
+    /// Names the row that the template has come to, if it is in the middle of the main query.
+    pub fn place(&self) -> Option<String> {
+        self.log().last_row.map(|row| format!("after reading row {row} of the query {:?}", self.main))
     }
 
     fn log(&self) -> MutexGuard<'_, Log> {
@@ -190,10 +197,16 @@ impl Iterator for Pass {
     type Item = Value;
 
     fn next(&mut self) -> Option<Value> {
-        self.read().unwrap_or_else(|failure| {
-            self.query.all.log().failure.get_or_insert(failure);
+        let read = self.read();
+        let mut log = self.query.all.log();
+        let row = read.unwrap_or_else(|failure| {
+            log.failure.get_or_insert(failure);
             None
-        })
+        });
+        if self.query.name == self.query.all.main {
+            log.last_row = row.is_some().then_some(self.tally.rows);
+        }
+        row
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {

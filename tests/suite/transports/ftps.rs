@@ -140,8 +140,11 @@ async fn fen_09_a_failure_has_its_true_class_and_a_rename_is_sent_once() -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_cut_listing_is_no_listing_and_pasv_follows_any_refusal_of_epsv() -> anyhow::Result<()> {
-    for name in ["pure-ftpd short", "pyftpdlib no-EPSV"].into_iter().filter(|name| FtpsServer::can_start(name)) {
+async fn a_cut_listing_is_no_listing_and_pasv_follows_any_failure_of_epsv() -> anyhow::Result<()> {
+    for name in ["pure-ftpd short", "pyftpdlib no-EPSV", "pyftpdlib closed-EPSV"]
+        .into_iter()
+        .filter(|name| FtpsServer::can_start(name))
+    {
         let server = FtpsServer::start(name).await?;
         for number in 0..9 {
             std::fs::write(server.path(&format!("files/{number}.xml")), "")?;

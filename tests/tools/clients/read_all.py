@@ -1,4 +1,4 @@
-"""Reads every job, answer and list with the generated client, and prints each operation that succeeds. Arguments: URL TOKEN."""
+"""Reads every job, answer and list with the generated client, and prints each operation with its status. Arguments: URL TOKEN."""
 
 import importlib
 import json
@@ -22,8 +22,8 @@ def main(url: str, token: str) -> None:
         operation = importlib.import_module(f"waybill_client.api.{name.split('.')[0]}.{name.replace('.', '_')}")
         field = path.partition("{")[2].partition("}")[0]
         for arguments in [[one] for one in named[field]] if field else [[]]:
-            if operation.sync_detailed(*arguments, client=client, **queries.get(path, {})).status_code == 200:
-                print(name)
+            status = operation.sync_detailed(*arguments, client=client, **queries.get(path, {})).status_code
+            print(name, int(status))
 
 
 main(*sys.argv[1:])

@@ -47,10 +47,12 @@ pub(super) fn ruled(waits: &JobWaits, destination: &str) -> Option<String> {
         | WaitReason::NotServed
         | WaitReason::NeedsAttention { .. }
         | WaitReason::Unreachable { .. }
-        | WaitReason::AskedToWait { .. }
         | WaitReason::Probing => None,
         // A limit that applies now says nothing about a job that first waits for something else.
-        WaitReason::WindowClosed { .. } | WaitReason::Rate { .. } | WaitReason::Sessions { .. } => {
+        WaitReason::AskedToWait { .. }
+        | WaitReason::WindowClosed { .. }
+        | WaitReason::Rate { .. }
+        | WaitReason::Sessions { .. } => {
             let end = waits.iter().filter_map(|(_, wait)| Some(wait.until?.0)).max();
             let again = end.map(|end| format!(" It is tried again soon after {}.", at(end))).unwrap_or_default();
             (waits.first()?.0 == *reason).then(|| format!("{}{again}", wait.sentence))
@@ -114,6 +116,8 @@ impl QueueReason<'_> {
             (true, Some(attention), _) => {
                 Some(format!("{} needs attention: {}", state.name, stopped(&shortened(&attention.why, 45))))
             }
+            // A server that has asked us to wait was reached.
+            (true, None, Some(_)) if conditions.is_asked_to_wait && ruled.is_some() => None,
             (true, None, Some(pause)) => Some(format!("{} is unreachable: {}.", state.name, why_unreachable(pause))),
             (true, None, None) => None,
         });

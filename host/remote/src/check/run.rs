@@ -114,7 +114,7 @@ async fn observe_and_prove(
         return check_api(session).await;
     }
     plan.folders.check(session).await?;
-    let lists = list(session, ".").await?;
+    let lists = list(session, ".", Needed::Part).await?;
     let lists_answers = list_all(session, &plan.acknowledgment_folders).await?;
     let free_bytes = session.free_bytes().await?;
     check_stop(stop)?;
@@ -201,7 +201,7 @@ async fn is_shown(session: &Session, name: &str) -> Result<bool, RemoteError> {
 async fn list_all(session: &Session, folders: &BTreeSet<String>) -> Result<Option<TrialResult>, RemoteError> {
     let mut listed = None;
     for folder in folders {
-        let shown = list(session, folder).await?;
+        let shown = list(session, folder, Needed::Whole).await?;
         let ends = !shown.shown;
         listed = Some(TrialResult { seen: format!("{folder}: {}", shown.seen), ..shown });
         if ends {
@@ -211,14 +211,22 @@ async fn list_all(session: &Session, folders: &BTreeSet<String>) -> Result<Optio
     Ok(listed)
 }
 
-async fn list(session: &Session, folder: &str) -> Result<TrialResult, RemoteError> {
+/// How much of a folder the server has to list.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Needed {
+    /// A delivery asks for its own names, so a listing that is cut must not stop it.
+    Part,
+    /// An answer may be among the entries that are cut.
+    Whole,
+}
+
+async fn list(session: &Session, folder: &str, needed: Needed) -> Result<TrialResult, RemoteError> {
     // Only the entry that reaches the limit is wanted, because some servers need a request for the facts of each.
     let seen = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&seen);
     match session.list(folder, "", 1, move |_| counter.fetch_add(1, Ordering::Relaxed) + 1 >= MAX_ENTRIES).await {
         Ok(_) => Ok(trial_result(true, format!("{} entries", seen.load(Ordering::Relaxed).min(MAX_ENTRIES)))),
-        // A folder that the server lists only in part must not stop deliveries. Whoever needs all of it reports that.
-        Err(error) if error.is_refusal() && seen.load(Ordering::Relaxed) > 0 => {
+        Err(error) if needed == Needed::Part && error.is_refusal() && seen.load(Ordering::Relaxed) > 0 => {
             Ok(trial_result(true, error.to_string()))
         }
         Err(error) => refusal_as_result(error),

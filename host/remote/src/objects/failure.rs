@@ -172,6 +172,13 @@ mod tests {
     }
 
     #[test]
+    fn azures_detail_of_a_refused_signature_is_quoted_without_the_signed_text() {
+        let body = "<Error><Code>AuthenticationFailed</Code><Message>Server failed to authenticate the request.</Message>\
+            <AuthenticationErrorDetail>Signature did not match.\nsigned text</AuthenticationErrorDetail></Error>";
+        assert_eq!(ErrorReply::read(403, body.as_bytes()).message, "Signature did not match.");
+    }
+
+    #[test]
     fn an_answer_that_the_library_cannot_read_may_have_had_an_effect() {
         let unread = object_store::Error::Generic { store: "S3", source: "no ETag".into() };
         assert!(matches!(classify(&unread), RemoteError::Unknown { .. }));

@@ -126,7 +126,7 @@ fn never_joined(step: &str, error: RemoteError) -> RemoteError {
     match error {
         RemoteError::Refused { code, text } => RemoteError::Refused { code, text: format!("{text} ({step})") },
         RemoteError::Unknown { why } | RemoteError::NotSent { why } => {
-            RemoteError::NotSent { why: format!("{step}, so the store was never asked to create the file: {why}") }
+            RemoteError::NotSent { why: format!("{step} ({why}), so the store was never asked to create the file") }
         }
         other => other,
     }

@@ -7,14 +7,9 @@ use crate::SourceError;
 pub(super) fn unconnected(query: &str, at: String, error: &WireError) -> SourceError {
     let (query, why) = (query.to_owned(), error.to_string());
     if let WireError::Io(cause) = error
-        && let Some(what) = cause.get_ref().and_then(|cause| cause.downcast_ref()).and_then(waybill_tls::unsupported)
+        && let Some(unsupported) = SourceError::of_unsupported_tls(&query, &at, cause)
     {
-        return SourceError::Address {
-            query,
-            why: format!(
-                "no TLS can be set up with the database at {at}, because {what}. Or reach it through a tunnel"
-            ),
-        };
+        return unsupported;
     }
     let may_pass = match error {
         WireError::Io(cause) => cause.kind() != std::io::ErrorKind::InvalidData,

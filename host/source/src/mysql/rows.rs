@@ -134,6 +134,9 @@ fn described(
         if is_key && definition.is_padded {
             session.origin.doubts.push(format!("The column {name} has ZEROFILL, but leaves without its zeros, because it is in the row_key. Select `{name} + 0 AS {name}` for the key, and the column itself under another name if the partner needs the zeros."));
         }
+        if definition.loses_zeros {
+            session.origin.doubts.push(format!("The column {name} has ZEROFILL, but leaves as a number without its zeros, because it is no integer. Select `CONCAT({name}) AS {name}` if the partner needs the zeros, and otherwise `{name} + 0 AS {name}`."));
+        }
         match Decoder::of(definition, is_key) {
             Ok(decoder) => Ok((Column { name, of: decoder.word().to_owned() }, decoder)),
             Err(of) => Err(SourceError::UnsupportedType { query: query.to_owned(), column: name, of: of.to_owned() }),

@@ -27,6 +27,8 @@ pub(super) struct ColumnDefinition {
     pub is_unsigned: bool,
     /// It is an integer with `ZEROFILL`.
     pub is_padded: bool,
+    /// It is a `DECIMAL`, `FLOAT` or `DOUBLE` with `ZEROFILL`. Builders compute with those, so they get no zeros.
+    pub loses_zeros: bool,
     pub is_binary: bool,
     /// MariaDB's JSON, which is otherwise a text.
     pub is_json: bool,
@@ -144,6 +146,7 @@ impl ColumnDefinition {
             code,
             width,
             is_padded,
+            loses_zeros: flags & ZEROFILL != 0 && matches!(code, 0 | 4 | 5 | 246),
             is_unsigned: flags & UNSIGNED != 0,
             is_binary: character_set == BINARY,
             is_json,

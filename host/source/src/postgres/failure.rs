@@ -10,10 +10,11 @@ use crate::SourceError;
 /// Classifies a failure to connect. A refused login or certificate, or a missing database, needs a person.
 pub(super) fn unconnected(query: &str, at: String, error: &Error) -> SourceError {
     let (query, why) = (query.to_owned(), message(error));
-    let refused = match (
-        error.code().map(SqlState::code),
-        error.source().and_then(|cause| cause.downcast_ref::<std::io::Error>()),
-    ) {
+    let cause = error.source().and_then(|cause| cause.downcast_ref::<std::io::Error>());
+    if let Some(unsupported) = cause.and_then(|cause| SourceError::of_unsupported_tls(&query, &at, cause)) {
+        return unsupported;
+    }
+    let refused = match (error.code().map(SqlState::code), cause) {
         // PgBouncer has one code for everything.
         (Some("08P01"), _) => {
             ["authentication failed", "no such", "unsupported startup"].iter().any(|message| why.contains(message))

@@ -36,6 +36,18 @@ async fn the_banks_own_counts_and_its_blocks_decide_what_is_accepted() -> anyhow
     answered("pending", 10, &counts, listed).await?.says(0, &["1 of 4 accepted"]);
     acme.ok("waybill row find 11").omits(&["accepted it"]);
 
+    // The bank counts two refusals and names one, so any of the other rows may be the second.
+    let counts = ["<GrpSts>PART</GrpSts>".to_owned(), count(2, "RJCT")].concat();
+    answered("unnamed", 100_000_000, &counts, &listed.replace("10", "100000000")).await?.omits(&["3 of 4"]);
+    acme.ok("waybill row find 100000001").omits(&["accepted it"]);
+
+    // A refused key in another spelling matches no row, so it may be any of them.
+    answered("escaped", 50, "<GrpSts>ACCP</GrpSts>", &listed.replace("10", r"\u00350"))
+        .await?
+        .omits(&["3 of 4", "4 of 4"]);
+    acme.ok("waybill row find 50").omits(&["accepted it"]);
+    assert_eq!(acme.count("open_problems WHERE delivery_key IN ('unnamed', 'escaped')"), 2);
+
     let fewer = "<OrgnlNbOfTxs>3</OrgnlNbOfTxs><GrpSts>ACCP</GrpSts>";
     answered("fewer", 20, fewer, "").await?.says(0, &["count fewer rows"]).omits(&["4 of 4"]);
 
@@ -56,13 +68,19 @@ async fn the_banks_own_counts_and_its_blocks_decide_what_is_accepted() -> anyhow
     acme.delivered("again").await?;
     assert_eq!(ids(&acme, "again"), [40, 41, 42, 43]);
 
-    // Another kind of message matters only if it quotes something of ours.
-    for (name, quoted) in [("statement", "strangers"), ("return", "again")] {
+    // Another kind of message matters only if it quotes a file or a row of ours, or returns a payment.
+    for (name, content) in [
+        ("statement", "<MsgId>strangers</MsgId><EndToEndId>100000009</EndToEndId>"),
+        ("of-file", "<MsgId>again</MsgId>"),
+        ("of-row", "<EndToEndId>100000002</EndToEndId>"),
+        ("return", "<MsgId>strangers</MsgId><RtrInf/>"),
+    ] {
         let head = "<Document xmlns='urn:iso:std:iso:20022:tech:xsd:camt.054.001.08'><BkToCstmrDbtCdtNtfctn>";
-        answer(&acme, name, format!("{head}<MsgId>{quoted}</MsgId><RtrInf/></BkToCstmrDbtCdtNtfctn></Document>"))
-            .await?;
+        answer(&acme, name, format!("{head}{content}</BkToCstmrDbtCdtNtfctn></Document>")).await?;
     }
-    acme.run("waybill doctor").says(4, &["out/return", "quotes the delivery again"]).omits(&["out/statement"]);
+    acme.run("waybill doctor")
+        .says(4, &["quotes the delivery again", "quotes the delivery unnamed", "the bank returns a payment"])
+        .omits(&["out/statement"]);
     Ok(())
 }
 

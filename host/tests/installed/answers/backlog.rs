@@ -1,9 +1,11 @@
 //! Old answers neither hold up deliveries nor bury new ones.
 
 use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::{Operation, SftpPartner};
 
-use super::{answer, read_answers};
+use super::{BY_FILE, answer, read_answers};
+use crate::rows::{add, payments};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn answers_from_before_our_first_file_stay_unread_and_each_later_one_is_announced() -> anyhow::Result<()> {
@@ -32,4 +34,38 @@ async fn answers_from_before_our_first_file_stay_unread_and_each_later_one_is_an
         |operation: &Operation| matches!(operation, Operation::Open { path, .. } if path.starts_with("/out/old"));
     assert!(!acme.server.log().iter().any(|logged| is_old(&logged.operation)));
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_slow_round_of_answers_gives_the_only_session_to_a_waiting_job() -> anyhow::Result<()> {
+    /// A round measures it by its host's own clock, so it has to pass.
+    const LONGEST_ROUND: std::time::Duration = std::time::Duration::from_secs(10);
+    let acme = payments(&[KEEPS], "once", "").await?;
+    read_answers(&acme, "builtin = 'csv'\nname = 'out/*'", BY_FILE)?;
+    let host = acme.host().await?;
+    acme.delivered("first").await?;
+    host.stop();
+
+    let downloads: [Gate; 4] = Default::default();
+    let mut gates = downloads.clone().into_iter();
+    acme.server.hook(move |event| {
+        let is_download = (event.when, event.action) == (When::Before, Action::Open) && event.path.contains("out/");
+        is_download.then(|| gates.next().map(Fault::Wait)).flatten()
+    });
+    for number in 0..downloads.len() {
+        acme.server.put(&format!("/out/{number}"), format!("file,row,result,reason\nfirst,1,ok,{number}\n"))?;
+    }
+    let _host = acme.serve(&["acme"]).await?;
+    downloads[0].reached().await?;
+    add(&acme, 3);
+    acme.create("second");
+    for download in &downloads {
+        download.reached().await?;
+        if acme.publishes("second") == 1 {
+            return Ok(());
+        }
+        tokio::time::sleep(LONGEST_ROUND).await;
+        download.open();
+    }
+    anyhow::bail!("the job has waited for all answers")
 }

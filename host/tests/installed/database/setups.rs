@@ -134,6 +134,15 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
             !installation.run(&list(&format!("{name}={value}"))).says(1, &[&format!("`{name}`")]).said.contains("hush")
         );
     }
+
+    installation.ok(&format!(
+        "psql -h $PWD/pg -p {port} -U top postgres -c \"ALTER SYSTEM SET ssl_max_protocol_version = 'TLSv1.2'\" \
+             -c \"ALTER SYSTEM SET ssl_ciphers = 'ECDHE-ECDSA-AES128-SHA256'\" -c 'SELECT pg_reload_conf()'"
+    ));
+    server.logs("\"ssl_ciphers\" changed").await?;
+    installation
+        .run(&bound(&url("localhost", "sslmode=require&user=waybill_reader")))
+        .says(4, &["no TLS can be set up with the database", "CBC"]);
     Ok(())
 }
 

@@ -43,10 +43,10 @@ async fn another_kind_of_database_is_refused_when_the_bundle_is_read() -> anyhow
 async fn each_row_of_mysql_leaves_once_and_none_after_a_warning() -> anyhow::Result<()> {
     const DESTINATIONS: &str = "partners/acme/destinations.toml";
     let (acme, server) = (SftpPartner::new(&[KEEPS]).await?, MysqlServer::start().await?);
-    let table = "CREATE TABLE payments (id int, amount text, at timestamp DEFAULT current_timestamp)";
+    let table = "CREATE TABLE payments (id int(3) zerofill, amount text, fee decimal(4, 2) zerofill DEFAULT 0.5, at timestamp DEFAULT current_timestamp)";
     server.sql(&format!("{table}; INSERT INTO payments (id, amount) VALUES (1, '10'), (2, '20')")).await?;
     // PostgreSQL's lexer would take the apostrophe for the start of a string.
-    let sql = "SELECT id, CAST(amount AS SIGNED) AS amount FROM `payments` # it's late by up to a day\n\
+    let sql = "SELECT id, CAST(amount AS SIGNED) AS amount, fee, CONCAT(fee) AS padded FROM `payments` # it's late by up to a day\n\
         WHERE at >= :delivered_until - INTERVAL 1 DAY ORDER BY id";
     std::fs::write(acme.path("rows.sql"), sql)?;
     let to = login(&Reach::in_process(&acme.server, &acme.path(""))?);
@@ -57,9 +57,14 @@ async fn each_row_of_mysql_leaves_once_and_none_after_a_warning() -> anyhow::Res
     acme.run(&format!("rm -r partners/acme; echo {} > url; {add}", server.url())).says(4, &["parameter-zone=UTC"]);
     acme.ok(&format!("echo '{}?parameter-zone=UTC' > url; {add}", server.url()));
     let host = acme.host().await?;
-    acme.run("waybill partner check acme").says(0, &["id integer, amount integer", "time zone UTC"]);
+    acme.run("waybill partner check acme")
+        .says(0, &["id integer, amount integer", "time zone UTC", "id has ZEROFILL", "fee has ZEROFILL"])
+        .omits(&["padded has", "at has"]);
     acme.delivered("a").await?;
-    assert_eq!(acme.server.read("/a.csv"), Some("id,amount\r\n1,10\r\n2,20\r\n".into()));
+    assert_eq!(
+        acme.server.read("/a.csv"),
+        Some("id,amount,fee,padded\r\n1,10,0.50,00.50\r\n2,20,0.50,00.50\r\n".into())
+    );
 
     server.sql("INSERT INTO payments (id, amount) VALUES (3, '30 EUR')").await?;
     let failed = acme.create("b");
@@ -67,7 +72,10 @@ async fn each_row_of_mysql_leaves_once_and_none_after_a_warning() -> anyhow::Res
     acme.explain(&failed).says(0, &["warning 1292"]);
     server.sql("UPDATE payments SET amount = '30' WHERE id = 3").await?;
     acme.delivered("c").await?;
-    assert_eq!((acme.publishes("b"), acme.server.read("/c.csv")), (0, Some("id,amount\r\n3,30\r\n".into())));
+    assert_eq!(
+        (acme.publishes("b"), acme.server.read("/c.csv")),
+        (0, Some("id,amount,fee,padded\r\n3,30,0.50,00.50\r\n".into()))
+    );
 
     acme.edit(DESTINATIONS, "dialect = \"mysql\"", "");
     host.logs("the changed bundle is served").await?;

@@ -20,6 +20,11 @@ async fn a_numeric_column_is_compared_by_value_and_a_text_column_as_text() -> an
             Ok(b"-12.50 0.00 9.00 100;1.10 1.9 10.0 9.0;"),
         ),
         ("format = 'text', template = '{% for r in rows if r.a %}{% endfor %}'", AMOUNTS, Err("write `!= 0`")),
+        (
+            "format = 'text', template = '{% for r in rows %}{{ 9 // r.a }}{% endfor %}'",
+            AMOUNTS,
+            Err("after reading row 2 of the query"),
+        ),
         ("format = 'xml', template = '{{ (rows | list)[0].a }}'", "('-Infinity'::float8, 0)", Ok(b"-INF")),
     ];
     check("template", cases).await

@@ -54,7 +54,18 @@ async fn generated_clients_in_python_and_typescript_create_and_follow_a_job() ->
         .await?;
     api_host
         .run(&format!("{python}/python -B read_all.py {url} {}", api_host.admin.token))
-        .says(0, &["day.show", "job.explain", "answer.show"]);
+        .says(
+            0,
+            &[
+                "day.show 200",
+                "day.last_days 200",
+                "event.follow 200",
+                "installation.attention 200",
+                "job.explain 200",
+                "answer.show 200",
+            ],
+        )
+        .omits(&[" 401", " 403", " 50"]);
     Ok(())
 }
 

@@ -46,3 +46,15 @@ async fn a_name_that_our_own_earlier_set_has_is_not_blamed_on_a_stranger() -> an
     acme.ok("waybill job explain tuesday/1").omits(&["Find out with the partner", "remove"]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_halved_member_of_an_archive_waits_although_the_set_has_hardly_shrunk() -> anyhow::Result<()> {
+    let acme = with_set("min_percent = 80").await?;
+    acme.edit(MANIFEST, "name = \"{key}.csv\"", "name = '{key}.zip'\ncompress = 'zip'");
+    let _host = acme.host().await?;
+    acme.delivered("monday").await?;
+    sql(&acme, "DELETE FROM few WHERE id = 2");
+    acme.tells(&acme.create("tuesday"), "The member few.csv has 1 rows, less than 80 % of the 2").await?;
+    assert_eq!(acme.server.names_in("/"), ["monday.zip"]);
+    Ok(())
+}

@@ -110,6 +110,13 @@ async fn a_host_without_a_usable_database_writes_directly_and_a_mute_one_stops_i
     hears("/alive", heard("/alive") + 1).await?;
 
     acme.run("echo >down; unset WAYBILL_CONFIG; waybill notify test chat").says(4, &["NotSent"]);
-    acme.host.logs("every channel has messages that it could not send").await?;
+    let ApiHost { host, acme, .. } = acme;
+    host.logs("every channel has messages that it could not send").await?;
+
+    host.stop();
+    let upkeep = acme.start("exec waybill serve --roles upkeep")?;
+    upkeep.logs("no host with the role worker can work").await?;
+    acme.ok("waybill database restored --reason backup");
+    upkeep.logs("all jobs are held after a restore").await?;
     Ok(())
 }

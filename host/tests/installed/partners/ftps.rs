@@ -1,6 +1,7 @@
 //! Partners with FTPS servers: their rows of `docs/reference/servers.md`, the terms that FTP cannot keep, and
 //! the way of a row from MariaDB to such a partner and its answer.
 
+use waybill_tests::sftp_partner::ANSWERS;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
 use waybill_tests::{FtpsServer, MysqlServer, RealServers, SftpPartner, SftpServer};
 
@@ -88,5 +89,28 @@ async fn each_row_of_mariadb_reaches_vsftpd_once_and_a_refused_one_is_sent_again
     acme.delivered("b").await?;
     let read = |name: &str| std::fs::read_to_string(server.path(&format!("files/{name}.csv")));
     assert_eq!([read("a")?, read("b")?], ["id,total\r\n1,10.00\r\n2,20.50\r\n", "id,total\r\n2,20.50\r\n3,30.00\r\n"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_folder_of_answers_that_the_server_lists_only_in_part_is_reported() -> anyhow::Result<()> {
+    const CUT: &str = "does not list so large a folder whole";
+    if !FtpsServer::can_start("pure-ftpd") {
+        return Ok(());
+    }
+    let (acme, server) = tokio::try_join!(SftpPartner::new(&[]), FtpsServer::start("pure-ftpd short"))?;
+    std::fs::create_dir(server.path("files/out"))?;
+    (0..9).try_for_each(|number| std::fs::write(server.path(&format!("files/out/{number}.txt")), ""))?;
+    let to = format!("{} --pinned-certificate {} --sole-writer mail", server.login(), server.pin);
+    acme.add("acknowledging", &to, &[&ANSWERS.replace("{final}.ack", "out/{key}.ack")]);
+    acme.add("answering", &to, &[]);
+    let manifest = "partners/answering/partner.toml";
+    let answers = "[answers]\nbuiltin = 'pain002'\nname = 'out/*.xml'\nperiod_seconds = 600\nevery_seconds = 1\n";
+    std::fs::write(acme.path(manifest), format!("{}\n{answers}", acme.read(manifest)?))?;
+    let _host = acme.serve(&["acknowledging", "answering"]).await?;
+    acme.until("waybill doctor", CUT).await?;
+    for partner in ["answering", "acknowledging"] {
+        acme.run(&format!("waybill partner check {partner}")).says(4, &[CUT]);
+    }
     Ok(())
 }

@@ -73,13 +73,18 @@ async fn each_kind_of_credential_delivers_and_a_wrong_one_is_found_without_a_del
 async fn the_commit_is_sent_once_and_only_agreed_statuses_prove_anything() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[]).await?;
     let api = HttpsApi::start(&acme).await?;
-    acme.add("blind", &format!("{} --token-file api.secret", api.address()), &[]);
+    acme.add(
+        "blind",
+        &format!("{} --token-file api.secret", api.address().replace("--refused 422", "--refused 422,429")),
+        &[],
+    );
     let form = "--option body=multipart --option content_type=text/csv --option 'form_fields=batch={key}'";
     acme.add("seeing", &format!("{} --token-file api.secret {STATUS_ROUTE} {form}", api.address()), &[]);
     let _host = acme.serve(&["blind", "seeing"]).await?;
 
     for (key, partner, when, fault, state) in [
         ("refused", "blind", When::Before, Fault::Status(422), "Failed/NotDelivered"),
+        ("limited", "blind", When::Before, Fault::RetryAfter(1), "Failed/NotDelivered"),
         ("expired", "blind", When::Before, Fault::Status(401), "Failed/NotDelivered"),
         ("moved", "blind", When::Before, Fault::Status(307), "OutcomeUnknown"),
         ("silent", "blind", When::After, Fault::Cut, "OutcomeUnknown"),
@@ -99,6 +104,9 @@ async fn the_commit_is_sent_once_and_only_agreed_statuses_prove_anything() -> an
                 acme.run("waybill job explain refused")
                     .says(0, &["API refused the file with status 422", "you sent Bearer (a secret)"]),
             ),
+            "limited" => {
+                drop(acme.run("waybill job explain limited").says(0, &["API refused the file with status 429"]))
+            }
             "expired" | "moved" => {
                 acme.run("waybill partner check blind").says(0, &["still needs attention"]);
                 acme.ok("waybill destination resume blind");

@@ -8,6 +8,7 @@ async fn old_tls_is_named_exactly_and_a_pinned_certificate_counts_by_its_key() -
     servers.ok("PATH=/usr/bin; new='openssl req -nodes -subj /CN=127.0.0.1 -newkey'
         $new rsa:2048 -x509 -keyout ca.key -out ca.pem; $new rsa:1024 -x509 -keyout short.key -out short.pem
         $new rsa:2048 -keyout old.key -out request; openssl x509 -req -in request -signkey old.key -out old.pem
+        echo subjectAltName=IP:127.0.0.1 >names; openssl x509 -req -in request -CA ca.pem -CAkey ca.key -sha1 -extfile names -out sha1.pem
         cat old.key old.pem >server.pem");
     let pinned = |port: u16, certificate: &str| {
         format!(
@@ -20,6 +21,7 @@ async fn old_tls_is_named_exactly_and_a_pinned_certificate_counts_by_its_key() -
 
     for (certificate, options, words) in [
         ("ca", "-tls1_2 -cipher ECDHE-RSA-AES128-SHA256", "CBC"),
+        ("ca", "-tls1_2 -cipher AES128-GCM-SHA256", "RSA key exchange"),
         ("ca", "-tls1_2 -Verify 1", "demands a client certificate"),
         ("short", "-cipher DEFAULT@SECLEVEL=0", "fewer than 2,048 bits"),
     ] {
@@ -29,11 +31,16 @@ async fn old_tls_is_named_exactly_and_a_pinned_certificate_counts_by_its_key() -
             .await?;
         servers.add("no", &(pinned(port, certificate) + " --implicit-tls")).says(4, &[words, "over SFTP"]);
     }
-    let port =
-        servers.listen("exec /usr/bin/openssl s_server -www -accept 127.0.0.1:PORT -cert ca.pem -key ca.key").await?;
-    servers
-        .add("no", &format!("--to https://127.0.0.1:{port}/in --delivered 201 --ca-file ca.pem"))
-        .says(4, &["only a common name", "stunnel"]);
+    for (keys, words) in
+        [("-cert ca.pem -key ca.key", "only a common name"), ("-cert sha1.pem -key old.key", "signed with SHA-1")]
+    {
+        let serve =
+            format!("exec /usr/bin/openssl s_server -www -accept 127.0.0.1:PORT -cipher DEFAULT@SECLEVEL=0 {keys}");
+        let port = servers.listen(&serve).await?;
+        servers
+            .add("no", &format!("--to https://127.0.0.1:{port}/in --delivered 201 --ca-file ca.pem"))
+            .says(4, &[words, "stunnel"]);
+    }
 
     let blind = FtpsServer::start("pyftpdlib no-SIZE no-MLST").await?;
     servers

@@ -81,6 +81,7 @@ async fn fen_09_parts_are_joined_once_and_no_doubtful_reply_counts_as_not_delive
     for (key, step, faults, states, requests) in [
         ("part-lost", "PART", &[Fault::Answer(503); 3][..], FAILED, [0, 3, 0, 1]),
         ("stalled", "PART", &[Fault::Stalled], THERE, [0, 3, 1, 0]),
+        ("stays-stalled", "PART", &[Fault::Stalled; 3], FAILED, [0, 3, 0, 1]),
         ("reply-lost", "JOIN", &[Fault::CutAfter], THERE, [0, 2, 1, 0]),
         ("repeated", "JOIN", &[Fault::AnswerAfter(412)], THERE, [0, 2, 1, 1]),
         // The abort is confirmed, and no object is there. The partner may have taken it.
@@ -100,6 +101,21 @@ async fn fen_09_parts_are_joined_once_and_no_doubtful_reply_counts_as_not_delive
             "{key}"
         );
     }
+    for (key, reply) in [("part-lost", "503 Faulty"), ("stays-stalled", "400 RequestTimeout")] {
+        servers.run(&format!("waybill job explain {key}")).says(0, &[reply]).omits(&["did not reply", "final name"]);
+    }
+
+    // A wait holds for a whole store, so this is another one.
+    let busy = ObjectStore::start().await?;
+    servers
+        .deliver("busy", &format!("--to s3://deliveries/in --store {} {}", busy.url(), busy.key_files().options()))
+        .await?;
+    busy.once("PUT", "/limited.dat", Fault::RetryAfter(3600));
+    servers.send("busy", "limited").await?;
+    servers.run("waybill job explain limited").says(0, &["503 SlowDown"]).omits(&["did not reply"]);
+    servers.ok("waybill job create --destination busy --key next --file content");
+    servers.run("waybill job explain next").says(0, &["has asked us to wait"]).omits(&["unreachable"]);
+    assert!(busy.asked("PUT", "/next.dat").is_empty());
 
     // The saved check shows that a PUT is refused, which says nothing about parts.
     store.set_manners(Manners { keeps_condition_of_parts: false, ..Manners::default() });

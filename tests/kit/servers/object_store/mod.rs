@@ -37,6 +37,8 @@ pub enum Fault {
     CutBefore,
     /// It is not done, because its content is said to have stopped coming.
     Stalled,
+    /// It is not done, and the store asks with 503 for a wait of so many seconds.
+    RetryAfter(u32),
     /// It is not done; this is the answer.
     Answer(u16),
     /// It is done; this is the answer.

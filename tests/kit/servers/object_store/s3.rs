@@ -134,6 +134,9 @@ fn answered(request: &Request, state: &mut State) -> Option<Answer> {
     let done = match fault {
         Some(Fault::CutBefore) => None,
         Some(Fault::Stalled) => Some(Answer::error(400, "RequestTimeout")),
+        Some(Fault::RetryAfter(seconds)) => {
+            Some(Answer { headers: vec![("Retry-After", seconds.to_string())], ..Answer::error(503, "SlowDown") })
+        }
         Some(Fault::Answer(status)) => Some(Answer::error(status, "Faulty")),
         Some(Fault::CutAfter) => {
             done(request, key, state);

@@ -52,7 +52,9 @@ mod tests {
         state.input = Some(draft.finish().await.unwrap());
         let within = Host::read(&mut state, 0, MOST_BYTES).await.unwrap();
         assert!(matches!(within, Ok(bytes) if bytes.len() == 1 << 20));
+        assert!(state.fault().is_none());
         let beyond = Host::read(&mut state, 0, MOST_BYTES + 1).await.unwrap();
         assert!(matches!(beyond, Err(Failure::Invalid(text)) if text.contains("1 to 1048576 bytes")));
+        assert!(state.fault().is_some(), "a builder that ignores the refusal would send a file without that input");
     }
 }
