@@ -10,6 +10,8 @@ const sees = (within, text) => within.getByText(text).filter({ visible: true }).
 const follow = (page, name) => page.getByRole('link', { name }).first().click();
 const press = (within, name) => within.getByRole('button', { name }).first().click();
 const becomes = (page, state) => sees(page.locator('h1'), state);
+const inbox = (page) => page.getByRole('region', { name: 'Needs a person' });
+const steps = (page) => page.getByRole('list', { name: 'Steps' });
 const search = (page, text) => page.goto(`/jobs?q=${encodeURIComponent(text)}`);
 
 async function open(page, key) {
@@ -20,7 +22,7 @@ async function open(page, key) {
 
 /** Opens a folded part of a job's page, if there is one. */
 async function unfold(page, title) {
-  for (const summary of await page.locator('details.card:not([open]) > summary', { hasText: title }).all())
+  for (const summary of await page.locator('.folds > details:not([open]) > summary', { hasText: title }).all())
     await summary.click();
 }
 
@@ -101,10 +103,12 @@ export async function signIn(page, token) {
 
 export async function phoneCall(page) {
   await page.goto('/');
-  await follow(page, 'PO-4711');
+  await sees(inbox(page), /the partner has until .* to confirm/);
+  assert.doesNotMatch(await page.getByRole('region', { name: 'How the day went' }).innerText(), /went wrong/);
+  await follow(inbox(page), 'harbor, PO-4711');
   await becomes(page, 'Outcome unknown');
   await sees(page, 'orders-PO-4711.csv may have reached harbor');
-  assert.deepEqual(await page.getByRole('main').getByRole('button').allInnerTexts(), ['Settle as delivered…']);
+  assert.deepEqual(await page.getByRole('main').getByRole('button').allInnerTexts(), ['Settle…']);
   assert.doesNotMatch(await page.getByRole('main').textContent(), /waybill [a-z]/);
   for (const title of ['Evidence', 'What you can tell', 'Timeline']) await unfold(page, title);
   assert.match(
@@ -115,27 +119,36 @@ export async function phoneCall(page) {
   await sees(page.locator('time'), /CES?T/);
   await press(page, 'Copy');
   assert.equal(await page.evaluate('navigator.clipboard.readText()'), await page.locator('blockquote').innerText());
-  await act(page, 'Settle as delivered', DECIDED);
-  await becomes(page, 'Completed');
+  await press(page, 'Settle…');
+  await page
+    .getByRole('dialog')
+    .getByRole('radio', { name: /^It was delivered/ })
+    .check();
+  await confirm(page, DECIDED, /^Done/);
+  await becomes(page, 'Delivered');
   await sees(page.locator('.timeline'), /admin.*Ticket 8841/);
 
   await open(page, 'PO-4712');
   const answer = await act(page, 'Request cancellation', { Reason: 'Ordered twice' }, /^Requested\./);
   assert.doesNotMatch(answer, /(is|was) canceled/i);
-  await becomes(page, 'Stopped');
+  await becomes(page, 'Canceled');
   await follow(page, 'Audit');
-  await page.getByRole('row', { name: /admin settle the outcome PO-4711 Their clerk.* settled/ }).waitFor();
-  await page.getByRole('row', { name: /admin cancel job PO-4712 Ordered twice stop requested/ }).waitFor();
+  await page.getByRole('row', { name: /admin settle the outcome PO-4711 harbor Their clerk.* settled/ }).waitFor();
+  await page.getByRole('row', { name: /admin cancel job PO-4712 harbor Ordered twice stop requested/ }).waitFor();
   await page.goto('/audit?q=PO-4711');
   await sees(page, DECIDED.Reason);
 }
 
 export async function approval(page) {
-  await open(page, 'pay');
+  await page.goto('/');
+  await follow(inbox(page), 'Review');
+  await becomes(page, 'Needs approval');
+  assert.match(await steps(page).innerText(), /^Built.*Approved\s+waits.*Delivered\s+not yet\s*$/s);
   const checksum = await page.locator('#kept .checksum').innerText();
   await sees(page.locator('#kept'), '2 rows');
   await accessible(page);
-  await press(page, 'Preview');
+  await press(page, 'Show the rows');
+  await sees(page.getByRole('dialog').getByRole('table'), 'Jürg');
   await sees(page.getByRole('dialog'), '2,Jürg');
   await accessible(page);
   await page.keyboard.press('Escape');
@@ -145,14 +158,14 @@ export async function approval(page) {
   await press(page, 'Approve');
   await sees(page.getByRole('dialog'), checksum);
   await confirm(page, { Reason: 'The totals agree' }, new RegExp(`^Done.*${checksum}`));
-  await becomes(page, 'Completed');
+  await becomes(page, 'Delivered');
 }
 
 /** The person who asks for the resend cannot approve it. The token of the one who can is in `approver.token`. */
 export async function resend(page) {
   await open(page, 'pay');
   const checksum = await page.locator('#kept .checksum').innerText();
-  await act(page, 'Send it again', { Reason: 'They deleted it unread' }, /second person must approve/);
+  await act(page, 'Resend', { Reason: 'They deleted it unread' }, /second person must approve/);
   await follow(page, 'resend 1');
   await becomes(page, 'pay/resend-1');
   await act(page, 'Approve', { Reason: 'It is urgent' }, /Somebody else must approve it/);
@@ -161,7 +174,7 @@ export async function resend(page) {
   await signIn(page, await readFile('approver.token', 'utf8'));
   await becomes(page, 'pay/resend-1');
   await act(page, 'Approve', { Reason: 'They have not booked it' }, new RegExp(`^Done.*${checksum}`));
-  await becomes(page, 'Completed');
+  await becomes(page, 'Delivered');
   await follow(page, 'the first delivery');
   await sees(page, /pay\/resend-1, which was delivered/);
 }
@@ -190,7 +203,7 @@ export async function cancellations(page) {
 
   const leaving = await post(page, '/jobs', { destination: 'acme', delivery_key: 'leaving' });
   await page.goto(`/jobs/${leaving.job}`);
-  await becomes(page, 'Delivering');
+  await sees(page, 'is being sent');
   assert.equal(await page.getByRole('button', { name: /cancel/i, includeHidden: true }).count(), 0);
   await search(page, 'partner:acme');
   await follow(page, 'Cancel these');
@@ -201,7 +214,7 @@ export async function cancellations(page) {
   await press(page, 'Cancel them');
   await sees(page, 'Had been canceled already: 1 job. Too late: 1 job.');
   await sees(page.getByRole('row', { name: /^leaving Too late/ }), 'may reach the partner');
-  assert.equal(await page.getByRole('row', { name: /Queued|new-/ }).count(), 0);
+  assert.equal(await page.getByRole('row', { name: /Waiting|new-/ }).count(), 0);
 }
 
 /** Begins at the link in a mail about a failed export, whose cause has been fixed since. */
@@ -212,11 +225,11 @@ export async function missedFile(page) {
   const summary = page.getByRole('region', { name: 'How the day went' });
   await page.goto(day);
   await sees(summary, '1 file went wrong.');
-  await sees(page.getByRole('row', { name: /acme orders-\d+ Failed/ }), 'division by zero');
+  await sees(page, 'division by zero');
   await accessible(page);
-  await follow(page, /^orders-/);
-  await press(page, 'Send it now');
-  await becomes(page, 'Completed');
+  await follow(page.getByRole('row', { name: /Failed/ }), /^acme, orders-/);
+  await press(page, /^Retry$/);
+  await becomes(page, 'Delivered');
   await press(page, 'Copy the receipt');
   assert.match(await page.evaluate('navigator.clipboard.readText()'), /^Delivered .* to \/orders-\d+\.csv: 1 row, /);
   await page.goto(day);
@@ -225,12 +238,23 @@ export async function missedFile(page) {
   assert.match(await download(page), /"acme","orders-\d+","orders-\d+\.csv","Delivered"/);
   await page.goto('/partners');
   await page.getByRole('link', { name: 'The one file of this day is delivered' }).waitFor();
+  await follow(page, 'acme');
+  await sees(page, /[01] of 1 in the last 30 days/);
 }
 
 export async function decisions(page) {
-  await open(page, 'unsent');
-  await press(page, 'Send it now');
-  await becomes(page, 'Completed');
+  await page.goto('/');
+  await sees(inbox(page), 'fsync is off');
+  const rows = inbox(page).getByRole('listitem');
+  assert.match((await rows.allInnerTexts()).join(' '), /^Failed\s+acme, unsent.*Rejected\s+acme, late.*Finding/s);
+  await fitsEachScreen(page, 'inbox');
+  await press(rows.filter({ hasText: 'fsync is off' }), 'Snooze…');
+  await confirm(page, { Reason: 'It is a test' }, /^Done/);
+  await inbox(page).getByText('fsync is off').waitFor({ state: 'detached' });
+  await press(rows.first(), 'Retry…');
+  await page.getByRole('dialog').locator('.primary').click();
+  await follow(page, 'Open the retry');
+  await becomes(page, 'Delivered');
   await press(page, 'Copy the receipt');
   const receipt = await page.evaluate('navigator.clipboard.readText()');
   assert.match(receipt, /^Delivered \w+day .* UTC, to \/unsent\.csv: 2 rows, checksum verified\.$/);
@@ -247,6 +271,10 @@ export async function decisions(page) {
   await fill(page.getByRole('dialog'), { 'Delivery key': 'late-again' });
   await page.getByRole('dialog').locator('.primary').click();
   await sees(page, 'to /late-again.csv');
+  await search(page, 'late');
+  await page.getByRole('checkbox', { name: 'Select all' }).check();
+  await act(page, 'Give up', { Reason: 'Too late' }, /^Done for 1 of 2 jobs.*nothing to give up.*is given up/s);
+  await page.getByRole('row', { name: /acme, late Given up/ }).waitFor();
 
   await queue(page, 'later');
   await open(page, 'later');
@@ -257,7 +285,7 @@ export async function decisions(page) {
   await sees(page, '4 Mar 2998, 05:06');
 
   await open(page, 'sent');
-  await act(page, 'Correct to not delivered', DECIDED);
+  await act(page, 'Settle as not delivered', DECIDED);
   await becomes(page, 'Failed');
 }
 
@@ -274,7 +302,7 @@ export async function searches(page) {
   assert(lines.length === 53 && lines[1].startsWith(`"'0052","Queued","acme"`), lines[1]);
   await follow(page, 'Next page');
   await sees(page, '0001');
-  assert.deepEqual(await page.locator('tbody a').allInnerTexts(), ['0002', '0001']);
+  assert.deepEqual(await page.locator('tbody a').allInnerTexts(), ['acme, 0002', 'acme, 0001']);
   await page.waitForLoadState();
   await page.getByText('Save this view').click();
   await fill(page, { Name: 'This week' });
@@ -321,7 +349,7 @@ export async function selections(page) {
   await confirm(page, { Reason: 'Wrong month' }, /0051\s+Canceled.*0050\s+Had been canceled.*0005\s+Canceled/s);
   await page.locator('#selection').waitFor({ state: 'hidden' });
   await search(page, '005 state:queued');
-  assert.deepEqual(await page.locator('tbody a').allInnerTexts(), ['005-new', '0052']);
+  assert.deepEqual(await page.locator('tbody a').allInnerTexts(), ['acme, 005-new', 'acme, 0052']);
 }
 
 export async function times(page) {
@@ -344,17 +372,18 @@ export async function times(page) {
 export async function partners(page) {
   await follow(page, 'Partners');
   await follow(page, 'acme');
+  await follow(page, 'Setup');
   await sees(page, 'Final names stay visible for at least');
   await sees(page, 'Their host key');
   await act(page, 'Preview', {}, /preview\.csv.*2 rows.*2,Jürg/s);
   await act(page, 'Check the server', {}, /agree with the contract/);
-  await act(page, 'Disable', { Reason: 'Maintenance' });
-  await becomes(page, 'disabled');
-  await act(page, 'Enable', { Reason: 'It is over' });
+  await act(page, 'Pause', { Reason: 'Maintenance' });
+  await becomes(page, 'Paused');
+  await act(page, 'Resume', { Reason: 'It is over' });
   await press(page, 'Run now…');
   await sees(page.getByRole('dialog'), 'all rows that the query returns now');
   await page.getByRole('dialog').locator('.primary').click();
-  await becomes(page, 'Completed');
+  await becomes(page, 'Delivered');
   for (const [key, button] of [
     ['built', 'Build and send'],
     ['uploaded', 'Upload and send'],
@@ -365,14 +394,14 @@ export async function partners(page) {
       .setInputFiles({ name: 'a.csv', mimeType: 'text/csv', buffer: Buffer.from('from a browser') });
     await fill(page.locator('form', { hasText: button }), { 'Delivery key': key });
     await press(page, button);
-    await becomes(page, 'Completed');
+    await becomes(page, 'Delivered');
   }
   await search(page, 'UPLOADED.csv');
   await sees(page.locator('tbody'), 'uploaded.csv');
 }
 
 export async function rows(page) {
-  await page.goto('/partners/acme');
+  await page.goto('/partners/acme?tab=rows');
   await act(page, 'Skip rows', { Keys: '5', Reason: 'It was sent by hand' }, /would record 1 row/);
   await page.reload();
   for (const [name, key, answer] of [
@@ -389,12 +418,13 @@ export async function rows(page) {
 
 export async function balance(page) {
   await page.goto('/partners/acme');
-  await act(page, 'Balance', {}, /1 older than a run looks back/);
+  await act(page, 'Balance now', {}, /1 older than a run looks back/);
   await page.reload();
   await press(page, 'List the owed rows');
   await sees(page.getByRole('dialog'), 'a balance or a release');
   await accessible(page);
-  await page.reload();
+  await page.keyboard.press('Escape');
+  await follow(page, /^Rows$/);
   await act(page, 'Send the older rows', { Reason: 'It was entered late' }, /reaches back for 1 row/);
 }
 
@@ -411,14 +441,18 @@ export async function answers(page) {
   await sees(page.getByRole('row', { name: /R-7/ }), 'Closed & <b>gone');
   await fitsEachScreen(page, 'refused-rows');
   await follow(page, 'Open the job');
-  await press(page, 'Release the refused rows…');
+  await press(page, 'Retry the refused rows…');
   await page.getByRole('dialog').getByLabel('Dry run').uncheck();
   await confirm(page, { Reason: 'They have new accounts' }, /Released 2 rows/);
+  await page.goto('/partners/acme');
+  await follow(page, 'Statement');
+  await sees(page, 'Statement for acme');
+  await fitsEachScreen(page, 'statement');
 }
 
 export async function deadLetters(page) {
   await page.goto('/');
-  await page.locator('a[href*=dead-letters]').click();
+  await page.locator('a[href*=dead-letters]').first().click();
   await act(page, 'Replay', { Reason: 'The receiver is back' }, /^Done|^Requested/);
 }
 
@@ -447,6 +481,7 @@ export async function everyPage(page) {
     charts: '/charts?period=1h',
     job: page.url(),
     partner: '/partners/harbor',
+    setup: '/partners/harbor?tab=setup',
     new: '/new?destination=harbor',
   };
   const others = [

@@ -120,7 +120,9 @@ function answered(form, request) {
   if (next instanceof HTMLAnchorElement) location.assign(next.href);
   else if (liveButton) refresh();
   const close = form.querySelector('[data-close]');
-  if (close instanceof HTMLElement && form.querySelector('[data-done]')) close.focus();
+  // A preview is read from its top.
+  const preventScroll = form.hasAttribute('data-on-opening');
+  if (close instanceof HTMLElement && form.querySelector('[data-done]')) close.focus({ preventScroll });
 }
 
 /** @param {HTMLButtonElement} button */

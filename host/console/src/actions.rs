@@ -2,6 +2,8 @@
 
 use maud::{Markup, html};
 use serde_json::{Map, Value};
+use uuid::Uuid;
+use waybill_api::requests::job_reads::ShowJob;
 use waybill_api::requests::{access, bulk, job_changes, kept_files, owed_rows, partners, periods, resends};
 use waybill_api::{ENDPOINTS, Operation, Route};
 use waybill_operations::jobs::kept::Previews;
@@ -14,6 +16,7 @@ use waybill_uploads::Content;
 
 use crate::shown;
 use crate::visit::{Result, Visit};
+use crate::widgets::days::called;
 use crate::widgets::table::{Cell, Table};
 use crate::widgets::text::{prose, refusal, spaced};
 use crate::widgets::{copyable, findings};
@@ -29,10 +32,12 @@ pub async fn perform(visit: &Visit<'_>, name: &str, key: String, file: Option<Co
         let route =
             ENDPOINTS.iter().map(|endpoint| &endpoint.route).find(|route| route.name == name && is_action(route));
         let route = route.ok_or_else(|| OperationError::invalid("there is no such action"))?;
-        let call = waybill_api::Call {
-            idempotency_key: route.writes().then_some(key),
-            ..visit.call(route.name, input(visit, route)?)
-        };
+        let mut input = input(visit, route)?;
+        if let Some(jobs) = input.remove("each_job") {
+            return for_each_job(visit, route, &input, &key, serde_json::from_value(jobs)?).await;
+        }
+        let call =
+            waybill_api::Call { idempotency_key: route.writes().then_some(key), ..visit.call(route.name, input) };
         answer(visit, route, &visit.gateway.perform_with(call, file).await?)
     };
     // After a dry run the form stays open, to be sent for real.
@@ -41,6 +46,42 @@ pub async fn perform(visit: &Visit<'_>, name: &str, key: String, file: Option<Co
         .await
         .map_or_else(|error| refusal(visit, error), |answer| html! { div data-done[is_done] { (answer) } });
     shown::page(&markup.into_string())
+}
+
+/// Sends a request that is about one job for each selected job, and lists the answers.
+async fn for_each_job(
+    visit: &Visit<'_>,
+    route: &Route,
+    input: &Map<String, Value>,
+    key: &str,
+    jobs: Vec<Uuid>,
+) -> Result<Markup> {
+    const MOST_JOBS: usize = 500;
+    if jobs.len() > MOST_JOBS {
+        return Err(OperationError::invalid("select at most 500 jobs"));
+    }
+    let (mut rows, mut done) = (Vec::new(), 0);
+    for id in jobs {
+        let job = visit.ask(ShowJob { job: id.to_string() }).await?.job;
+        let input = input.clone().into_iter().chain([("job".to_owned(), id.to_string().into())]).collect();
+        let call = waybill_api::Call { idempotency_key: Some(format!("{key}-{id}")), ..visit.call(route.name, input) };
+        let answer = match visit.gateway.perform(call).await {
+            Ok(answer) => {
+                done += 1;
+                prose(visit, answer.get("sentence").and_then(Value::as_str).unwrap_or_default())
+            }
+            Err(error) => refusal(visit, error),
+        };
+        let name = called(visit, &job.delivery_key, job.original_created_at.unwrap_or(job.created_at));
+        rows.push([
+            Cell::link(&format!("{}, {name}", job.destination_name), &visit.job_link(id)),
+            Cell::new("", answer),
+        ]);
+    }
+    Ok(html! {
+        p.note.good[done == rows.len()].warn[done < rows.len()] { "Done for " (done) " of " (words::counted(rows.len() as u64, "job")) "." }
+        (Table::new(["Delivery", "Answer"], rows).markup(""))
+    })
 }
 
 /// `known` has the fields that the page filled in, as JSON. The others are what the person typed.
@@ -147,7 +188,7 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
                 @if !is_look && !field("sentence").is_empty() { (prose(visit, &words::sentence(field("sentence")))) }
             }
             @if is_pending { p.faint { "The page will show the result." } }
-            @if !field("replacement").is_empty() { p { a href=(visit.job_link(field("replacement"))) { "Open the replacement" } } }
+            @if !field("replacement").is_empty() { p { a href=(visit.job_link(field("replacement"))) { "Open the retry" } } }
             @if route.name == resends::ResendJob::ROUTE.name { p { a href=(visit.job_link(field("job"))) { "Open the resend" } } }
         }
     })
@@ -204,6 +245,7 @@ fn preview(visit: &Visit<'_>, preview: &Preview) -> Markup {
 
 fn kept_previews(visit: &Visit<'_>, previews: &Previews) -> Markup {
     html! {
+        (crate::pages::for_approver(previews))
         @for file in &previews.files {
             p { b { code { (file.name) } } small { (file.size()) ", SHA-256 " code.checksum { (file.sha256) } } }
             (first_lines(visit, file.lines.as_deref(), file.has_more, &file.notes))

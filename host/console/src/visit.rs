@@ -118,6 +118,11 @@ impl<'a> Visit<'a> {
         self.link(&format!("/partners/{destination}"), &[])
     }
 
+    /// A tab of a destination's page.
+    pub(crate) fn tab_link(&self, destination: Uuid, tab: &str) -> String {
+        self.link(&format!("/partners/{destination}"), &[("tab", tab)])
+    }
+
     pub(crate) fn search_link(&self, search: &str) -> String {
         self.link("/jobs", &[("q", search)])
     }

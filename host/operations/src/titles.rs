@@ -3,9 +3,10 @@
 //! A key that a person chose is a good name, and stays. A key that Waybill made is put into words.
 //! Such a title is for reading only: several deliveries can share it, and it changes as the days pass.
 
-use time::OffsetDateTime;
+use time::macros::format_description;
+use time::{OffsetDateTime, PrimitiveDateTime};
 use waybill_rules::job::delivery_key::partner_key;
-use waybill_rules::zone::{Zone, instant};
+use waybill_rules::zone::Zone;
 
 use crate::words::{bounded, is_generated_key};
 
@@ -53,8 +54,8 @@ pub fn day(at: OffsetDateTime, zone: &Zone, now: OffsetDateTime) -> String {
 fn scheduled(key: &str) -> Option<(&str, OffsetDateTime)> {
     let (rest, mark) = key.rsplit_once('-')?;
     let (schedule, run) = rest.rsplit_once('-')?;
-    let run = jiff::civil::DateTime::strptime("%Y%m%dT%H%M%SZ", run).ok()?.to_zoned(jiff::tz::TimeZone::UTC).ok()?;
-    (mark.len() == 8 && mark.bytes().all(|digit| digit.is_ascii_hexdigit())).then(|| (schedule, instant(&run)))
+    let run = PrimitiveDateTime::parse(run, format_description!("[year][month][day]T[hour][minute][second]Z")).ok()?;
+    (mark.len() == 8 && mark.bytes().all(|digit| digit.is_ascii_hexdigit())).then(|| (schedule, run.assume_utc()))
 }
 
 #[cfg(test)]

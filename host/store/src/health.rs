@@ -94,6 +94,9 @@ pub struct Concern {
     /// The partner's answer that it is about.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answer: Option<Uuid>,
+    /// When the first job of its delivery was created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub created_at: Option<crate::Timestamp>,
 }
 
 /// The concerns of some tenants and destinations or of all, the newest first.
@@ -107,10 +110,12 @@ pub async fn concerns(
         Concern,
         r#"-- store::concerns
            SELECT kind AS "kind!", tenant_id AS "tenant!", id AS "destination!", name AS "destination_name!", job_id AS job, subject AS "subject!",
-                  why, answer_id AS answer
+                  why, answer_id AS answer,
+                  (SELECT created_at FROM export_jobs
+                   WHERE id = (SELECT coalesce(replaces_job_id, id) FROM export_jobs WHERE id = ranked.job_id)) AS "created_at?: _"
            FROM (SELECT *, row_number() OVER (PARTITION BY kind ORDER BY
                             (SELECT created_at FROM export_jobs WHERE export_jobs.id = job_id) DESC,
-                            (SELECT fetched_at FROM answers WHERE answers.id = answer_id) DESC, name, subject) AS place
+                            (SELECT listed_at FROM answers WHERE answers.id = answer_id) DESC, name, subject) AS place
                  FROM open_concerns JOIN destinations ON id = destination_id
                  WHERE coalesce(tenant_id = ANY ($1), true) AND coalesce(id = ANY ($2), true)) AS ranked
            WHERE coalesce(place <= $3, true) ORDER BY place"#,

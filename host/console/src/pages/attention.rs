@@ -1,144 +1,166 @@
-//! The card of what needs a person, on the day's page.
+//! The inbox: what needs a person, the worst first, each row with its one button.
 
-use std::collections::BTreeMap;
-
+use futures::future::try_join_all;
 use maud::{Markup, html};
 use serde_json::json;
 use uuid::Uuid;
+use waybill_api::requests::destinations::ResumeDestination;
+use waybill_api::requests::installation::AcknowledgeFindings;
+use waybill_api::requests::job_reads::{ExplainJob, ShowJob, TaggedJob};
 use waybill_api::requests::owed::DismissJobs;
-use waybill_operations::owed::attention::{Attention, CONCERNS};
-use waybill_operations::words::{bounded, sentence, without_commands};
+use waybill_operations::owed::attention::Attention;
+use waybill_operations::owed::inbox::{self, About, Item};
+use waybill_operations::{OperationError, row_words};
 use waybill_store::health::Concern;
-use waybill_store::owed::days::DueFile;
-use waybill_store::owed::findings::RecordedFinding;
-use waybill_store::owed::problems::Problem;
 
-use crate::visit::Visit;
+use super::job_actions::Actions;
+use crate::visit::{Result, Visit};
 use crate::widgets::days::state_badge;
 use crate::widgets::form::Form;
 use crate::widgets::text::{number, prose, recent};
 
-/// The others of a long list are folded away.
-const SHOWN_AT_FIRST: usize = 5;
+/// The button of a job's row takes the job's whole explanation. So further rows are folded away, and only lead to their pages.
+const SHOWN_AT_FIRST: usize = 10;
 
-/// The form that dismisses one job or one missing file.
+/// Gives up a missing file, or a delivery of which nothing can leave, blocks or is owed. It only has to close the problem.
 pub(super) fn dismiss(id: Uuid) -> Form {
-    dismiss_all("Dismiss", json!({ "jobs": [id] }))
-}
-
-pub(super) fn dismiss_all(title: &str, known: serde_json::Value) -> Form {
-    Form::new::<DismissJobs>(title, known)
-        .means("A dismissed file no longer needs a person. Nothing is sent, and nothing is canceled.")
+    Form::new::<DismissJobs>("Give up", json!({ "jobs": [id] }))
+        .means("Nothing is sent for this file, and it no longer needs a person.")
         .reason()
 }
 
-/// Leaves out the problems that the day's table shows.
-pub(super) fn apart_from(mut needs: Attention, files: &[DueFile]) -> Attention {
-    let is_shown = |problem: &Problem| {
-        files.iter().any(|file| file.problem == Some(problem.id) || (file.job.is_some() && file.job == problem.job))
-    };
-    needs.problems.retain(|problem| !is_shown(problem));
-    needs
-}
-
-/// Keeps only the files that one destination is owed.
-pub(super) fn files_of(mut needs: Attention, destination: Uuid) -> Attention {
+/// Keeps only what is about one destination.
+pub(super) fn of_destination(mut needs: Attention, destination: Uuid) -> Attention {
     needs.problems.retain(|problem| problem.destination == destination);
-    Attention { problem_count: 0, concerns: Vec::new(), findings: Vec::new(), ..needs }
+    needs.concerns.retain(|concern| concern.destination == destination);
+    Attention { problem_count: 0, findings: Vec::new(), ..needs }
 }
 
-/// `also` is true if the day's table has files that need a person too.
-pub(super) fn card(visit: &Visit<'_>, needs: &Attention, also: bool) -> Markup {
-    if needs.is_empty() {
-        return html! {};
-    }
-    let problems: Vec<_> = needs.problems.iter().map(|one| problem(visit, one)).collect();
-    let concerns: Vec<_> = needs.concerns.iter().map(|one| concern(visit, one)).collect();
-    let mut checks = BTreeMap::<_, Vec<_>>::new();
-    for finding in &needs.findings {
-        checks.entry(&finding.check).or_default().push(finding);
-    }
-    html! {
-        section #attention.card {
-            h2 { @if also { "Also needs a person" } @else { "Needs a person" } }
-            ul.rows.needs {
-                @if needs.stopped { li { span.badge.bad { "Stopped" } div { "Nothing is delivered, because no host with the role worker, or none with the role upkeep, is running." } } }
-                (folded(&problems))
-                (folded(&concerns))
-                @for (check, findings) in checks { (check_row(visit, check, &findings)) }
+pub(super) fn items<'a>(visit: &Visit<'_>, needs: &'a Attention) -> Vec<Item<'a>> {
+    inbox::items(needs, &visit.preferences.zone, waybill_telemetry::wall_clock())
+}
+
+/// It is empty if nothing needs a person.
+pub(super) async fn card(visit: &Visit<'_>, needs: &Attention) -> Result<Markup> {
+    let all = items(visit, needs);
+    let (first, more) = all.split_at(all.len().min(SHOWN_AT_FIRST));
+    let first = try_join_all(first.iter().map(|item| row_with_action(visit, item))).await?;
+    Ok(html! { @if !all.is_empty() {
+        section #attention.card aria-label="Needs a person" {
+            h2 { "Needs a person " span.count { (all.len()) } }
+            ul.inbox { @for row in first { (row) } }
+            @if !more.is_empty() { details #more-attention {
+                summary { (more.len()) " more" }
+                ul.inbox { @for item in more { (row(visit, item, None, None)) } }
+            } }
+            @if needs.problem_count as usize > needs.problems.len() {
+                p.faint { "In all, " (number(needs.problem_count.into())) " files need a person. " a href=(visit.search_link("state:failed,rejected")) { "List the failed jobs" } }
             }
-            @if needs.problem_count > 50 { p.faint { "In all, " (number(needs.problem_count.into())) " files need a person. " a href=(visit.search_link("state:failed,rejected")) { "List the failed jobs" } } }
         }
+    } })
+}
+
+async fn row_with_action(visit: &Visit<'_>, item: &Item<'_>) -> Result<Markup> {
+    // A form acts within the page's tenant.
+    if item.about.place().is_some_and(|(tenant, _)| visit.tenant != Some(tenant)) {
+        return Ok(row(visit, item, None, None));
     }
-}
-
-fn folded(rows: &[Markup]) -> Markup {
-    let (first, more) = rows.split_at(if rows.len() > SHOWN_AT_FIRST + 1 { SHOWN_AT_FIRST } else { rows.len() });
-    html! {
-        @for one in first { (one) }
-        @if !more.is_empty() { li { details { summary { (more.len()) " more" } ul.rows.needs { @for one in more { (one) } } } } }
-    }
-}
-
-/// The page of a job or a destination, which may be another tenant's.
-fn page_of(tenant: Uuid, destination: Uuid, job: Option<Uuid>) -> String {
-    job.map_or(format!("/partners/{destination}"), |job| format!("/jobs/{job}")) + &format!("?tenant={tenant}")
-}
-
-fn of_tenant(visit: &Visit<'_>, tenant: Uuid) -> Markup {
-    html! { @if visit.tenant != Some(tenant) { span.faint { " (tenant " (visit.tenant_name(tenant)) ")" } } }
-}
-
-fn problem(visit: &Visit<'_>, one: &Problem) -> Markup {
-    html! {
-        li {
-            (state_badge(one.state))
-            div {
-                a href=(page_of(one.tenant, one.destination, one.job)) { (one.file.as_deref().or(one.delivery_key.as_deref()).unwrap_or("An expected file")) }
-                " for " (one.destination_name) (of_tenant(visit, one.tenant))
-                small { (prose(visit, one.why.as_deref().unwrap_or_default())) }
-            }
-            span.faint { (recent(visit, one.since)) }
-            @if one.job.is_none() && visit.tenant == Some(one.tenant) { (dismiss(one.id).button(visit)) }
+    let Some(job) = item.about.job() else {
+        let form = form_without_job(item.about).filter(|form| form.is_allowed(visit));
+        return Ok(row(visit, item, None, form.map(|form| form.about(&item.title).button(visit))));
+    };
+    match futures::try_join!(
+        visit.ask(ShowJob { job: job.to_string() }),
+        visit.ask(ExplainJob { job: job.to_string() })
+    ) {
+        Ok((TaggedJob { job, .. }, story)) => {
+            let amount = job.keyed_rows.as_ref().and_then(|rows| row_words::total(&rows.sums));
+            let button = Actions { visit, job: &job, story: &story, destinations: &[] }.in_a_row(&item.title);
+            Ok(row(visit, item, amount.as_deref(), button))
         }
+        // The job's page says why it cannot be shown, and the other rows are still wanted.
+        Err(OperationError::Refused(_)) => Ok(row(visit, item, None, None)),
+        Err(error) => Err(error),
     }
 }
 
-fn concern(visit: &Visit<'_>, one: &Concern) -> Markup {
-    let (_, name, meaning) = CONCERNS.into_iter().find(|(kind, ..)| *kind == one.kind).unwrap_or_default();
-    let page = match one.answer {
-        Some(answer) => format!("/answers/{answer}?tenant={}", one.tenant),
-        None => page_of(one.tenant, one.destination, one.job),
+fn form_without_job(about: About<'_>) -> Option<Form> {
+    match about {
+        About::File(missing) => Some(dismiss(missing.id)),
+        About::Concern(Concern { kind, destination, .. }) if kind == "needs_attention" => Some(
+            Form::new::<ResumeDestination>("Resume", json!({ "destination": destination, "keep_disabled": true }))
+                .means("Fix the cause first. Its waiting jobs are then tried at once."),
+        ),
+        About::Check(check) if page_of_check(check).is_none() => Some(
+            Form::new::<AcknowledgeFindings>("Snooze", json!({ "check": check }))
+                .means("What this check finds now raises no alert and sends no message for that time. New findings still count.")
+                .with(html! { label { "For" select name="expires_in_seconds" {
+                    @for (days, words) in [(1, "a day"), (7, "a week"), (30, "30 days")] { option value=(days * 86_400) { (words) } }
+                } } })
+                .reason(),
+        ),
+        About::Hosts | About::Concern(_) | About::Check(_) => None,
+    }
+}
+
+/// Without a `button`, the row gets one that leads to its page.
+fn row(visit: &Visit<'_>, item: &Item<'_>, amount: Option<&str>, button: Option<Markup>) -> Markup {
+    let page = page_of(visit, item.about);
+    let other_tenant = item.about.place().map(|(tenant, _)| tenant).filter(|tenant| visit.tenant != Some(*tenant));
+    let since = match item.about {
+        About::File(problem) => Some(problem.since),
+        About::Concern(concern) => concern.created_at,
+        About::Hosts | About::Check(_) => None,
     };
     html! {
-        li {
-            span.badge.warn { (name) }
-            div {
-                a href=(page) { (one.subject) }
-                @if one.subject != one.destination_name { " for " (one.destination_name) } (of_tenant(visit, one.tenant))
-                small { @if let Some(why) = &one.why { (prose(visit, &bounded(&sentence(why), 300))) } @else { (meaning) } }
+        li id=[item.about.job().map(|job| format!("needs-{job}"))] .can-wait[item.about.can_wait()] {
+            (state_badge(item.badge))
+            div.what {
+                a.plain href=(page) { (item.title) }
+                @if let Some(tenant) = other_tenant { span.faint { " (tenant " (visit.tenant_name(tenant)) ")" } }
+                @if let Some(amount) = amount { " " span.amount { (amount) } }
+                small { (prose(visit, &item.why)) }
             }
+            span.since { @if let Some(since) = since { (recent(visit, since)) } }
+            div.next { (button.unwrap_or_else(|| html! { a.button href=(page) { "Open" } })) }
         }
     }
 }
 
-fn check_row(visit: &Visit<'_>, check: &str, findings: &[&RecordedFinding]) -> Markup {
-    let page = match check {
-        "open_periods" | "schedules_overlap" | "query_changed" | "bundles" => "/partners",
-        "dead_letters" => "/system/dead-letters",
-        "restore" => "/system/database",
-        _ => "/system",
+/// The page on which the row's matter is dealt with. It may be another tenant's.
+fn page_of(visit: &Visit<'_>, about: About<'_>) -> String {
+    let Some((tenant, destination)) = about.place() else {
+        let page = if let About::Check(check) = about { page_of_check(check) } else { None };
+        return visit.link(page.unwrap_or("/system"), &[]);
     };
-    html! {
-        @if let Some(first) = findings.first() {
-            li {
-                span.badge.warn { (sentence(&check.replace('_', " ")).trim_end_matches('.')) }
-                div {
-                    a href=(visit.link(page, &[])) { (bounded(&first.finding, 300)) }
-                    @if findings.len() > 1 { " and " (findings.len() - 1) " more" }
-                    small { (prose(visit, &without_commands(&first.advice))) }
-                }
-            }
+    match (about.job(), about) {
+        (Some(job), _) => format!("/jobs/{job}?tenant={tenant}"),
+        (None, About::Concern(Concern { answer: Some(answer), .. })) => format!("/answers/{answer}?tenant={tenant}"),
+        (None, About::Concern(concern)) => {
+            format!("/partners/{destination}?tab={}&tenant={tenant}", tab_of(&concern.kind))
         }
+        (None, About::Hosts | About::File(_) | About::Check(_)) => format!("/partners/{destination}?tenant={tenant}"),
+    }
+}
+
+/// The tab of the destination's page that has the remedy for this kind of concern.
+fn tab_of(kind: &str) -> &'static str {
+    match kind {
+        "schedule_stuck" => "schedule",
+        "answers_not_fetched" => "answers",
+        "serial_held" | "standing_order_held" | "needs_attention" => "setup",
+        "source_behind" | "balance_failed" => "rows",
+        _ if kind.starts_with("rows_") => "rows",
+        _ => "overview",
+    }
+}
+
+/// `None` if what the check finds is mended outside the console.
+fn page_of_check(check: &str) -> Option<&'static str> {
+    match check {
+        "open_periods" | "schedules_overlap" | "query_changed" | "bundles" => Some("/partners"),
+        "dead_letters" => Some("/system/dead-letters"),
+        "restore" => Some("/system/database"),
+        _ => None,
     }
 }

@@ -50,15 +50,15 @@ fn counts(visit: &Visit<'_>, statistics: &Statistics, since: &str) -> Markup {
     };
     html! {
         div.tiles {
-            (tile("Queued", &["Queued"], true))
-            (tile("In progress", &["Running", "Delivering"], true))
-            (tile("Unknown", &["OutcomeUnknown"], true))
-            (tile("Completed", &["Completed"], false))
+            (tile("Waiting", &["Queued"], true))
+            (tile("Sending", &["Running", "Delivering"], true))
+            (tile("Outcome unknown", &["OutcomeUnknown"], true))
+            (tile("Delivered", &["Completed"], false))
             (tile("Failed", &["Failed"], false))
-            (tile("Called off", &["Canceled", "Stopped", "Rejected"], false))
+            (tile("Not sent", &["Canceled", "Stopped", "Rejected"], false))
             @if let Some(oldest) = &statistics.oldest_queued {
-                a.tile href=(visit.job_link(oldest.job)) { "Oldest queued" b { (duration(oldest.seconds)) } small { "since it was due" } }
-            } @else { div.tile { "Oldest queued" b { "–" } small { "none is due" } } }
+                a.tile href=(visit.job_link(oldest.job)) { "Longest wait" b { (duration(oldest.seconds)) } small { "since it was due" } }
+            } @else { div.tile { "Longest wait" b { "–" } small { "none is due" } } }
         }
     }
 }
@@ -75,9 +75,9 @@ fn charts(visit: &Visit<'_>, intervals: &[Interval], format: &str) -> Markup {
         series(name, tone, &|one| Some(states.iter().map(|state| f64::from(one.count(state))).sum()))
     };
     let throughput = [
-        states("Completed", "good", &["Completed"]),
+        states("Delivered", "good", &["Completed"]),
         states("Failed", "bad", &["Failed"]),
-        states("Unknown", "warn", &["OutcomeUnknown"]),
+        states("Outcome unknown", "warn", &["OutcomeUnknown"]),
         states("Other", "idle", &["Queued", "Running", "Delivering", "Canceled", "Stopped", "Rejected"]),
     ];
     let durations = [

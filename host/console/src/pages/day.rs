@@ -1,21 +1,23 @@
-//! The first page: how a day went, with a row for each file that was or will be due.
+//! The first page: what needs a person, and then a row for each file that was or will be due on one day.
 
 use jiff::ToSpan as _;
 use jiff::civil::Date;
 use maud::{Markup, html};
+use uuid::Uuid;
+use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::fields::{self, Limit};
 use waybill_api::requests::owed::{ShowAttention, ShowDay};
 use waybill_operations::owed::day::Day;
-use waybill_operations::owed::states::{FileState, Verdict, WENT_WRONG, label};
-use waybill_operations::words::is_generated_key;
+use waybill_operations::owed::states::{Badge, FileState, WENT_WRONG, label, tone_of_day};
+use waybill_operations::words::counted;
 use waybill_store::Timestamp;
 use waybill_store::owed::days::DueFile;
 
 use super::attention;
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
-use crate::widgets::days::{date, state_badge, tone_of_day, tone_of_state};
-use crate::widgets::table::{Cell, Table, name, pager, pages};
+use crate::widgets::days::{called, class, date, delivery, state_badge};
+use crate::widgets::table::{Cell, Table, pager, pages};
 use crate::widgets::text::prose;
 
 pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
@@ -44,20 +46,41 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
         1 => "Tomorrow".to_owned(),
         _ => date(&day.date, "%A"),
     };
-    let elsewhere = attention::apart_from(needs, &day.files);
+    let needs = match visit.parameter("destination") {
+        Some(destination) => {
+            attention::of_destination(needs, visit.ask(ShowDestination { destination }).await?.summary.destination)
+        }
+        None => needs,
+    };
+    // Another day's page is about that day, and only points to what needs a person now.
+    let inbox = if shown == today {
+        attention::card(visit, &needs).await?
+    } else {
+        html! {}
+    };
+    let items = attention::items(visit, &needs);
+    let in_inbox: Vec<_> = items.iter().filter(|_| shown == today).filter_map(|item| item.about.job()).collect();
     let body = html! {
         div.heading {
             h1 { (title) " " span.faint.date { (date(&day.date, if title == date(&day.date, "%A") { "%-d %B %Y" } else { "%A %-d %B" })) } }
             (super::jobs::search_box(visit, &[]))
         }
+        div #inbox data-live {
+            @if day.held {
+                p.note.warn { "The database was restored. A file that is not shown as delivered may have been delivered in the time that was lost. " a href=(visit.link("/system/database", &[])) { "See what is held" } }
+            } @else if items.is_empty() { p.card.all-well.good { "Nothing needs a person." } }
+            @if shown != today && !items.is_empty() {
+                a href=(visit.link("/", &[])) { (counted(items.len() as u64, "thing")) @if items.len() == 1 { " needs" } @else { " need" } " a person now" }
+            }
+            (inbox)
+        }
         (other_days(visit, shown, today))
         div #day.stack data-live {
-            (summary(visit, &day, !elsewhere.is_empty()))
-            (attention::card(visit, &elsewhere, day.verdict == Verdict::WentWrong))
-            @if !day.files.is_empty() {
-                section.card.day aria-label="The files of this day" { (table(visit, &day).markup("")) }
-                (pager(visit, day.next.as_deref()))
+            section.card.day aria-label="The files of this day" {
+                (summary(&day))
+                @if !day.files.is_empty() { (table(visit, &day, &in_inbox).markup("")) }
             }
+            @if !day.files.is_empty() { (pager(visit, day.next.as_deref())) }
         }
     };
     Ok(Page::new(title, body).live(5))
@@ -89,27 +112,27 @@ fn other_days(visit: &Visit<'_>, shown: Date, today: Date) -> Markup {
     }
 }
 
-fn summary(visit: &Visit<'_>, day: &Day, has_more: bool) -> Markup {
+fn summary(day: &Day) -> Markup {
     let all: u32 = day.counts.values().sum();
     // In the order of the headline: what went wrong, what is delivered, and then the rest.
     let (mut counts, mut start) = (Vec::from_iter(&day.counts), 0);
-    counts.sort_by_key(|(state, _)| (!WENT_WRONG.contains(state), **state != FileState::Delivered));
+    counts.sort_by_key(|(state, _)| {
+        (!WENT_WRONG.contains(state), **state != FileState::Delivered, Badge::of(**state).tone)
+    });
     html! {
-        section #summary.card.verdict.(if day.held { "warn" } else { tone_of_day(day.verdict) }) aria-label="How the day went" {
-            p.headline role="status" { (day.headline) }
+        section #summary.(class(tone_of_day(&day.counts))) aria-label="How the day went" {
+            h2 { span role="status" { (day.headline) } }
             @if all > 0 {
                 svg.progress viewBox={ "0 0 " (all) " 1" } preserveAspectRatio="none" aria-hidden="true" {
-                    @for (state, count) in counts { rect.(tone_of_state(*state)) x=({ start += count; start - count }) width=(count) height="1" {} }
+                    @for (state, count) in counts { rect.(class(Badge::of(*state).tone)) x=({ start += count; start - count }) width=(count) height="1" {} }
                 }
             }
-            @if day.held {
-                p { "The database was restored. A file that is not shown as delivered may have been delivered in the time that was lost. " a href=(visit.link("/system/database", &[])) { "See what is held" } }
-            } @else if !has_more && day.verdict != Verdict::WentWrong { p.faint { "Nothing needs a person." } }
         }
     }
 }
 
-fn table(visit: &Visit<'_>, day: &Day) -> Table {
+/// The jobs `in_inbox` have their cause further up on the page.
+fn table(visit: &Visit<'_>, day: &Day, in_inbox: &[Uuid]) -> Table {
     let zone = &visit.preferences.zone;
     // A time on another day than the page's has its date.
     let clock = |at: Timestamp| {
@@ -118,47 +141,38 @@ fn table(visit: &Visit<'_>, day: &Day) -> Table {
         html! { time datetime=(zone.rfc_3339(at.0)) title=(local.strftime("%A %-d %B %Y, %T %Z")) { (local.strftime(format)) } }
     };
     let row = |file: &DueFile| {
-        let key = file.delivery_key.as_deref();
-        let own_name = file.label();
-        let called = own_name.as_deref().or(key).unwrap_or_default();
-        let key = key.filter(|key| !called.contains(key) && !is_generated_key(key));
         let deadline = file.deadline.filter(|deadline| *deadline != file.due_at);
         let was_late = file.delivered_at.zip(file.deadline).is_some_and(|(delivered, deadline)| delivered > deadline);
+        let is_told = file.state == FileState::Planned || file.job.is_some_and(|job| in_inbox.contains(&job));
         let state = html! {
-            (state_badge(file.state))
-            @if let Some(why) = file.why.as_ref().filter(|_| file.state != FileState::Planned) { small { (prose(visit, why)) } }
+            (state_badge(Badge::of_file(file.state, file.awaits_approval)))
+            @if let Some(why) = file.why.as_ref().filter(|_| !is_told) { small { (prose(visit, why)) } }
             @if let Some(standing) = file.standing.as_ref().filter(|_| file.state == FileState::Delivered) { small { (standing.summary) } }
-            @if let Some(problem) = file.problem.filter(|_| file.state == FileState::Missing) { (attention::dismiss(problem).button(visit)) }
+        };
+        let what = match file.job.zip(file.delivery_key.as_ref()) {
+            Some((job, key)) => {
+                let name = called(visit, key, file.created_at.unwrap_or(file.due_at));
+                delivery(visit, job, &file.destination_name, &name, &file.label().unwrap_or_default())
+            }
+            None => {
+                html! { a.delivery href=(visit.destination_link(file.destination)) title=[&file.why] { b { (file.destination_name) } } }
+            }
         };
         [
             Cell::new(
                 "",
                 html! { (clock(file.due_at)) @if let Some(deadline) = deadline { small { "by " (clock(deadline)) } } },
             ),
-            Cell::new(
-                "",
-                name(
-                    &file.destination_name,
-                    &html! { a.plain href=(visit.destination_link(file.destination)) { (file.destination_name) } },
-                ),
-            ),
-            Cell::new(
-                "",
-                html! {
-                    @if let Some(job) = file.job { (name(called, &html! { a id={ "job-" (job) } href=(visit.job_link(job)) { (called) } })) }
-                    @else if file.state == FileState::Planned { span.faint title=[&file.why] { "no job yet" } }
-                    @if let Some(key) = key { small { (name(key, &html! { (key) })) } }
-                },
-            ),
+            Cell::new("", what),
             Cell::new("", state),
+            Cell::number(file.rows),
             Cell::new(
                 "",
                 html! { @if let Some(at) = file.delivered_at { (clock(at)) @if was_late { " " span.badge.warn { "late" } } } },
             ),
-            Cell::number(file.rows),
         ]
     };
-    Table::new(["Due", "Partner", "File", "State", "Delivered", "Rows"], day.files.iter().map(row))
+    Table::new(["Due", "Delivery", "State", "Rows", "Delivered"], day.files.iter().map(row))
 }
 
 fn download(visit: &Visit<'_>, files: &[DueFile]) -> Table {

@@ -1,21 +1,24 @@
-//! The page of one job: a headline and one recommended action. Other actions and the record are folded away.
+//! The page of one job: its amount, its steps, a headline and one recommended action. The rest is folded away.
 
 use maud::{Markup, html};
 use waybill_api::requests::destinations::{ListDestinations, ShowDestination};
 use waybill_api::requests::job_reads::{DownloadHistory, ExplainJob, JobHistory, ListJobs};
 use waybill_operations::destination_profile::DestinationProfile;
-use waybill_operations::explain::{DeliveryState, Line, Story};
+use waybill_operations::explain::{Line, Story};
 use waybill_operations::jobs::JobSummary;
-use waybill_operations::words::without_commands;
+use waybill_operations::owed::states::{Badge, Tone};
+use waybill_operations::row_words;
+use waybill_operations::words::{counted, without_commands};
 use waybill_rules::zone::Zone;
 
 use super::job_actions::{self, Actions};
-use super::{answers, audit, evidence, kept_files, receipt};
+use super::{answers, audit, evidence, job_steps, kept_files, receipt};
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
+use crate::widgets::days::{class, state_badge};
 use crate::widgets::table::{Cell, Table};
 use crate::widgets::text::{number, prose, times};
-use crate::widgets::{badge, card, copyable};
+use crate::widgets::{card, copyable};
 
 pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     let (history, story) = futures::try_join!(
@@ -31,72 +34,87 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     let actions = Actions { visit, job, story: &story, destinations: &destinations };
     let answers = answers::of_job(visit, job).await?;
     let zone = destination.zone();
-    let is_replaced = job.status == "Failed" && story.delivery.state == DeliveryState::Delivered;
+    let (badge, name) = (Badge::of_job(job), super::jobs::name_of(visit, job));
     let body = html! {
         div #job.stack data-live {
-            div.heading {
-                h1 { (job.delivery_key) " " span role="status" { (badge(if is_replaced { "Replaced" } else { &story.state })) } }
-                span.faint { "to " a href=(visit.destination_link(job.destination)) { (destination.summary.name) } }
+            div.opening {
+                h1 {
+                    a.plain href=(visit.destination_link(job.destination)) { (destination.summary.name) } ", " (name) " "
+                    span role="status" { (state_badge(badge)) }
+                }
+                (figure(job))
             }
-            (verdict(visit, &story, &actions))
-            (answers)
-            (kept_files::card(visit, job, &actions.resend()))
+            (job_steps::line(visit, job, &story, &destination))
             div.columns.wide-first {
                 div.stack {
-                    (folded("actions", "Other actions", &html! {
-                        @if let Some(looks) = &story.later_looks { p.faint { (prose(visit, &looks.text)) } }
-                        (actions.others())
-                    }))
-                    (folded("words", "What you can tell the partner", &to_the_partner(visit, &story.to_the_partner)))
-                    (folded("evidence", "Evidence", &html! {
-                        p { (prose(visit, &without_commands(&story.status))) }
-                        (evidence::section(visit, &history, zone.as_ref()))
-                    }))
-                    (folded("timeline", "Timeline", &timeline(visit, &story.timeline, zone.as_ref())))
-                    (folded("requests", "Requests and their answers", &requests(visit, &history)))
+                    (verdict(visit, &story, &actions, badge.tone))
+                    (answers)
+                    (kept_files::card(visit, job, &actions.resend()))
+                    div.card.folds {
+                        (folded("actions", "Other actions", &html! {
+                            @if let Some(looks) = &story.later_looks { p.faint { (prose(visit, &looks.text)) } }
+                            (actions.others())
+                        }))
+                        (folded("words", "What you can tell the partner", &to_the_partner(visit, &story.to_the_partner)))
+                        (folded("evidence", "Evidence", &html! {
+                            p { (prose(visit, &without_commands(&story.status))) }
+                            (evidence::section(visit, &history, zone.as_ref()))
+                        }))
+                        (folded("timeline", "Timeline", &timeline(visit, &story.timeline, zone.as_ref())))
+                        (folded("requests", "Requests and their answers", &requests(visit, &history)))
+                    }
                 }
                 div.stack {
-                    (card("Details", &details(visit, job, &story, &destination)))
+                    div.details { (card("Details", &details(visit, job, &story, &destination))) }
                     @if family.items.len() > 1 { (card("Jobs with this key", &html! { ul.rows { @for other in family.items.iter().rev() { li {
                         div { a href=(visit.job_link(other.job)) { @if other.replaces.is_some() { "Replacement" } @else { "Original" } } @if other.job == job.job { " (this one)" } }
-                        (badge(&other.state))
+                        (state_badge(Badge::of_job(other)))
                     } } } })) }
                 }
             }
         }
     };
-    Ok(Page::new(&job.delivery_key, body).live(2))
+    Ok(Page::new(format!("{}, {name}", destination.summary.name), body).live(2))
+}
+
+/// What the delivery is worth: its amount, or else its rows, or else its size.
+fn figure(job: &JobSummary) -> Markup {
+    let amount = job.keyed_rows.as_ref().and_then(|rows| row_words::total(&rows.sums));
+    let kept = job.kept_files.last();
+    let (rows, file) = match job.set.as_ref().filter(|set| set.job == job.job) {
+        Some(set) => (
+            job.kept_files.iter().filter_map(|file| file.rows).reduce(u64::saturating_add),
+            Some(counted(set.files as u64, "file")),
+        ),
+        None => (job.rows.or(kept.and_then(|file| file.rows)), job.file.clone().or(kept.map(|file| file.name.clone()))),
+    };
+    let bytes = job.bytes.or(kept.map(|file| file.bytes)).map(|bytes| counted(bytes, "byte"));
+    let mut facts = amount.into_iter().chain(rows.map(|rows| counted(rows, "row")).or(bytes)).chain(file);
+    html! { @if let Some(first) = facts.next() {
+        p.figure { b { (first) } " " span.faint { (facts.collect::<Vec<_>>().join(" · ")) } }
+    } }
 }
 
 /// The headline with its notes, and the recommended action. The colour only repeats the words.
-fn verdict(visit: &Visit<'_>, story: &Story, actions: &Actions<'_>) -> Markup {
+fn verdict(visit: &Visit<'_>, story: &Story, actions: &Actions<'_>, tone: Tone) -> Markup {
     let receipt = story.receipt.as_ref().filter(|receipt| receipt.sentence == story.headline);
-    let tone = match (story.delivery.state, story.recommended.is_some()) {
-        (DeliveryState::Delivered, false) => "good",
-        (DeliveryState::Delivered, true) if receipt.is_none() => "bad",
-        (DeliveryState::UnderWay, false) => "busy",
-        (DeliveryState::NotDelivered, false) => "idle",
-        (DeliveryState::NotDelivered, true) => "bad",
-        _ => "warn",
-    };
     html! {
-        section #verdict.card.verdict.(tone) aria-label="What happened" {
+        section #verdict.card.verdict.(class(tone)) aria-label="What happened" {
             @if let Some(receipt) = receipt { (receipt::sentence(receipt)) } @else { p.headline { (story.headline) } }
-            @for note in story.notes.iter().filter(|note| receipt.is_none_or(|receipt| !receipt.warnings.contains(note))) {
+            div.notes { @for note in story.notes.iter().filter(|note| receipt.is_none_or(|receipt| !receipt.warnings.contains(note))) {
                 p { (prose(visit, note)) }
-            }
+            } }
             @if let Some(receipt) = &story.receipt {
                 p { a href=(visit.link(&format!("/jobs/{}/receipt", receipt.job), &[])) { "Print the receipt" } }
             }
             (actions.recommended())
-            (actions.dismissal())
         }
     }
 }
 
-/// A card that shows only its title until it is opened. Its id keeps it open when the page is refreshed.
+/// A part that shows only its title until it is opened. Its id keeps it open when the page is refreshed.
 fn folded(id: &str, title: &str, body: &Markup) -> Markup {
-    html! { details.card id=(id) { summary { (title) } div.stack { (body) } } }
+    html! { details id=(id) { summary { (title) } div.stack { (body) } } }
 }
 
 /// Only what stands between the quotes is for the partner; the rest is advice.
@@ -114,6 +132,7 @@ fn details(visit: &Visit<'_>, job: &JobSummary, story: &Story, destination: &Des
         story.receipt.as_ref().filter(|receipt| receipt.job == job.job).and_then(|receipt| receipt.delivered_at);
     html! {
         dl {
+            dt { "Delivery key" } dd { code { (job.delivery_key) } }
             dt { "Partner" } dd { (destination.summary.partner) }
             @if let Some(file) = &job.file { dt { "File" } dd { code { (file) } } }
             @if let Some(name) = &job.uploaded_as { dt { "Uploaded as" } dd { code { (name) } } }

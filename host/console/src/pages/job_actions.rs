@@ -9,6 +9,7 @@ use waybill_operations::explain::{Consequence, OfferedStep, Story};
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::words::without_commands;
 use waybill_operations::{Action, Input, Outcome};
+use waybill_rules::access::AccessRole;
 
 use super::kept_files;
 use crate::visit::Visit;
@@ -16,7 +17,9 @@ use crate::widgets::form::{Form, optional};
 use crate::widgets::text::{label, place_of, prose};
 
 /// The reason that is recorded for a replacement which needed no decision.
-const FIRST_SENDING: &str = "Sent from the job's page. Nothing had reached the partner.";
+const FIRST_SENDING: &str = "Sent from the console. Nothing had reached the partner.";
+const RETRY: &str = "Retry";
+const GIVE_UP: &str = "Give up";
 
 /// The actions on the page of one job.
 pub(super) struct Actions<'a> {
@@ -28,35 +31,80 @@ pub(super) struct Actions<'a> {
 }
 
 impl Actions<'_> {
-    /// The advice, with the one button that carries it out.
+    /// The advice, with the one button that carries it out, and the way out for a file that is no longer needed.
     pub fn recommended(&self) -> Markup {
-        let Some(recommended) = &self.story.recommended else { return html! {} };
-        let step = self.story.next.iter().find(|step| step.action.is_some() && step.action == recommended.action);
-        html! {
-            div.advice {
-                p { (prose(self.visit, &recommended.advice)) }
-                @match &recommended.action {
-                    Some(Action::Replace { job, .. }) if recommended.is_first_sending => {
-                        @let known = json!({ "job": job.id, "reason": FIRST_SENDING, "only_if_unsent": true });
-                        (self.at_once("send", &Form::new::<replacements::ReplaceJob>("Send it now", known)))
-                    }
-                    Some(action) => (self.button(action, &step.map_or(recommended.advice.clone(), means))),
-                    None => {}
-                }
+        let recommended = self.story.recommended.as_ref();
+        let way_out = self.way_out().and_then(|action| form(self, action, false));
+        html! { @if recommended.is_some() || way_out.is_some() { div.advice {
+            @if let Some(recommended) = recommended { p { (prose(self.visit, &recommended.advice)) } }
+            div.buttons {
+                @if let Some((recommended, action)) = recommended.and_then(|one| Some((one, one.action.as_ref()?))) { div.recommended {
+                    @if let Some(form) = self.first_sending() { (self.at_once("send", &form)) }
+                    @else if let Some(form) = self.settlement() { (form.button(self.visit)) }
+                    @else { (self.button(action, &self.meaning(action).unwrap_or_else(|| recommended.advice.clone()))) }
+                } }
+                @if let Some(form) = way_out { (form.button(self.visit)) }
             }
-        }
+        } } }
     }
 
-    /// The way out for a file that is no longer needed.
-    pub fn dismissal(&self) -> Markup {
+    /// The one button of the job's row in the inbox. `None` if the person has to see the job's page first.
+    pub fn in_a_row(&self, title: &str) -> Option<Markup> {
+        let recommended = self.story.recommended.as_ref()?;
+        let form = match (recommended.action.as_ref()?, self.first_sending().or_else(|| self.settlement())) {
+            // Nobody should approve a file without having seen it.
+            (Action::Approve { .. }, _) => {
+                return Some(html! { a.button href=(self.visit.job_link(self.job.job)) { "Review" } });
+            }
+            (Action::Look(_), _) => return None,
+            // The row has no room for the advice, so the dialog has it.
+            (_, Some(form)) => form.means(&recommended.advice),
+            (action, None) => {
+                form(self, action, false)?.means(&self.meaning(action).unwrap_or_else(|| recommended.advice.clone()))
+            }
+        };
+        let is_about_rows =
+            matches!(recommended.action, Some(Action::ReleaseRows { .. } | Action::ReleaseRefusedRows { .. }));
+        let form = if is_about_rows { form.titled("Retry rows") } else { form };
+        form.is_allowed(self.visit).then(|| form.about(title).button(self.visit))
+    }
+
+    /// What gives the delivery up, unless that is what is recommended.
+    fn way_out(&self) -> Option<&Action> {
         let recommended = self.story.recommended.as_ref().and_then(|one| one.action.as_ref());
-        let way_out = self
-            .story
-            .way_out
-            .as_ref()
-            .filter(|action| Some(*action) != recommended)
-            .and_then(|action| form(self, action, false));
-        html! { @if let Some(form) = way_out { div.buttons { span.faint { "Is it no longer needed?" } (form.button(self.visit)) } } }
+        self.story.way_out.as_ref().filter(|_| !recommended.is_some_and(gives_up))
+    }
+
+    fn meaning(&self, action: &Action) -> Option<String> {
+        self.story.next.iter().find(|step| step.action.as_ref() == Some(action)).map(means)
+    }
+
+    /// The retry of a file of which nothing has reached the partner, if that is recommended.
+    fn first_sending(&self) -> Option<Form> {
+        let recommended = self.story.recommended.as_ref().filter(|one| one.is_first_sending)?;
+        let Some(Action::Replace { job, .. }) = &recommended.action else { return None };
+        let known = json!({ "job": job.id, "reason": FIRST_SENDING, "only_if_unsent": true });
+        Some(Form::new::<replacements::ReplaceJob>(RETRY, known))
+    }
+
+    /// One form for both outcomes, if settling is recommended. Neither is chosen at first.
+    fn settlement(&self) -> Option<Form> {
+        let recommended = self.story.recommended.as_ref()?;
+        let Some(Action::Reconcile { job, attempt, .. }) = &recommended.action else { return None };
+        let outcomes = self.story.next.iter().filter_map(|step| match &step.action {
+            Some(Action::Reconcile { job: its, outcome, .. }) if its == job => Some((*outcome, means(step))),
+            _ => None,
+        });
+        let choice = html! { fieldset.choices {
+            legend { "What has happened?" }
+            @for (outcome, means) in outcomes { label.check {
+                input type="radio" name="outcome" required value=(json!(outcome).as_str().unwrap_or_default());
+                span { b { "It was " (said(outcome)) } small { (prose(self.visit, &means)) } }
+            } }
+        } };
+        Some(decision(
+            Form::new::<decisions::ReconcileJob>("Settle", json!({ "job": job.id, "attempt": attempt })).with(choice),
+        ))
     }
 
     /// The button that sends this job's kept files again, if that is possible.
@@ -78,16 +126,21 @@ impl Actions<'_> {
 
     /// Every possible step that has no button elsewhere on the page.
     pub fn others(&self) -> Markup {
-        // *Send it now* has no dialog, so the replacement is listed too if its dialog has a choice.
+        // The recommended retry has no dialog, so it is listed too if its dialog has a choice.
         let recommended = self
             .story
             .recommended
             .as_ref()
             .filter(|recommended| !(recommended.is_first_sending && self.can_build_anew()));
         let recommended = recommended.and_then(|recommended| recommended.action.as_ref());
+        let is_elsewhere = |action: &Action| {
+            Some(action) == recommended
+                || (gives_up(action) && self.story.way_out.is_some())
+                || (matches!(action, Action::Reconcile { .. }) && self.settlement().is_some())
+        };
         html! {
             ul.rows {
-                @for step in self.story.next.iter().filter(|step| !self.is_own_resend(step) && (recommended.is_none() || step.action.as_ref() != recommended)) {
+                @for step in self.story.next.iter().filter(|step| !self.is_own_resend(step) && !step.action.as_ref().is_some_and(is_elsewhere)) {
                     li {
                         div { (prose(self.visit, &means(step))) }
                         @if let Some(action) = &step.action { (self.button(action, &means(step))) }
@@ -116,9 +169,22 @@ impl Actions<'_> {
     }
 }
 
-/// What a step means, without what only a terminal needs.
+const fn gives_up(action: &Action) -> bool {
+    matches!(action, Action::GiveUp { .. } | Action::Dismiss(_) | Action::ReleaseTurn(_))
+}
+
+fn decision(form: Form) -> Form {
+    form.reason().required("evidence", "Evidence", "Where it can be found: a ticket, an email, the partner's log.")
+}
+
+fn said(outcome: Outcome) -> &'static str {
+    if outcome == Outcome::Completed { "delivered" } else { "not delivered" }
+}
+
+/// What a step means, without what only a terminal needs, and with the states as pages call them.
 fn means(step: &OfferedStep) -> String {
-    without_commands(&step.means.replace(" (generated, or set with --key)", ""))
+    let text = step.means.replace(" (generated, or set with --key)", "");
+    without_commands(&text.replace("as Completed", "as Delivered").replace("Failed/NotDelivered", "Failed"))
 }
 
 pub(super) fn scope_lines(job: &JobSummary) -> impl Iterator<Item = String> {
@@ -133,18 +199,16 @@ pub(super) fn scope_lines(job: &JobSummary) -> impl Iterator<Item = String> {
 fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
     let (shown, all) = (page.job, page.destinations);
     let parameters = html! { label { "Parameters" textarea name="scope" rows="3" { (scope_lines(shown).collect::<Vec<_>>().join("\n")) } small { "name=value, one a line." } } };
-    let decision = |form: Form| {
-        form.reason().required("evidence", "Evidence", "Where it can be found: a ticket, an email, the partner's log.")
-    };
-    let said = |outcome| if outcome == Outcome::Completed { "delivered" } else { "not delivered" };
     Some(match *action {
         Action::Look(job) if is_held => Form::new::<partners::SearchDestination>("Look at the partner", json!({ "job": job.id, "destination": shown.destination })),
         Action::Look(job) => Form::new::<job_changes::RequestLook>("Look at the partner", json!({ "job": job.id })),
         Action::Cancel(job) => Form::new::<job_changes::CancelJob>(match shown.status.as_str() { "Queued" => "Cancel the job", "Running" => "Request cancellation", _ => "Cancel the delivery" }, json!({ "job": job.id })).reason(),
         Action::Dismiss(job) => super::attention::dismiss(job.id),
         Action::Approve { job, checksum: None, .. } => Form::new::<holds::ApproveJob>("Approve", json!({ "job": job.id })).reason(),
-        Action::Approve { job, checksum: Some(ref checksum), by_second_person } => kept_files::approval(page.visit, shown, page.story, job.id, checksum, by_second_person),
-        Action::ReleaseTurn(job) => Form::new::<holds::ReleaseTurn>("Let later jobs pass", json!({ "job": job.id })).reason(),
+        Action::Approve { job, checksum: Some(ref checksum), by_second_person } => kept_files::approval(page.visit, shown, job.id, checksum, by_second_person),
+        Action::ReleaseTurn(job) => Form::new::<holds::ReleaseTurn>(GIVE_UP, json!({ "job": job.id })).reason(),
+        // An approver can only refuse, and the rows are then held.
+        Action::GiveUp { job, .. } if shown.awaits_approval && !page.visit.caller.grants.allow(AccessRole::Operator, page.visit.tenant) => super::rows::give_up(job.id, false).titled("Refuse"),
         Action::GiveUp { job, has_rows } => super::rows::give_up(job.id, has_rows),
         Action::ReleaseRows { job, destination } => super::rows::release_of_job(destination, job.id, false),
         Action::ListOwedRows { destination, .. } => super::rows::owed(destination),
@@ -164,16 +228,16 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
                 form.with(optional("delivery_key", "text", "Delivery key", "Without it, one is made."))
             }
         }
-        Action::EnableDestination { destination, .. } => Form::new::<destinations::EnableDestination>("Enable the destination", json!({ "destination": destination })).reason(),
-        Action::ResumeDestination { destination, .. } => Form::new::<destinations::ResumeDestination>("Resume the destination", json!({ "destination": destination, "keep_disabled": true })),
+        Action::EnableDestination { destination, .. } => Form::new::<destinations::EnableDestination>("Resume", json!({ "destination": destination })).reason(),
+        Action::ResumeDestination { destination, .. } => Form::new::<destinations::ResumeDestination>("Resume", json!({ "destination": destination, "keep_disabled": true })),
         Action::Reconcile { job, attempt, outcome } => {
             decision(Form::new::<decisions::ReconcileJob>(&format!("Settle as {}", said(outcome)), json!({ "job": job.id, "attempt": attempt, "outcome": outcome })))
         }
         Action::Correct { job, attempt, to } => {
             let tag = job_tag(shown.version, if to == Outcome::Completed { "Failed" } else { "Completed" });
-            decision(Form::new::<decisions::CorrectJob>(&format!("Correct to {}", said(to)), json!({ "job": job.id, "attempt": attempt, "to": to, "if_match": tag })))
+            decision(Form::new::<decisions::CorrectJob>(&format!("Settle as {}", said(to)), json!({ "job": job.id, "attempt": attempt, "to": to, "if_match": tag })))
         }
-        Action::Replace { job, file_removed } => Form::new::<replacements::ReplaceJob>("Send a replacement", json!({ "job": job.id })).reason().with(html! {
+        Action::Replace { job, file_removed, is_unknown } => Form::new::<replacements::ReplaceJob>(if is_unknown { "Send it although it may have arrived" } else { RETRY }, json!({ "job": job.id })).reason().with(html! {
             label.check { input type="checkbox" name="file_removed" required[file_removed]; (label(Input::FileRemoved)) }
             @if page.can_build_anew() { label.check { input type="checkbox" name="build_anew"; "Build the file anew with today's data, in place of the kept one" } }
             (optional("cannot_upload", "text", label(Input::CannotUpload), "Needed only if one might. If you are wrong, the partner may get the file twice."))

@@ -5,27 +5,30 @@ use serde_json::json;
 use waybill_api::requests::bulk::CancelJobs;
 use waybill_api::requests::destinations::ListDestinations;
 use waybill_api::requests::fields::Words;
+use waybill_api::requests::holds::GiveUpJob;
 use waybill_api::requests::job_reads::ListJobs;
 use waybill_operations::OperationError;
 use waybill_operations::destinations::DestinationSummary;
 use waybill_operations::explain::PartnerAnswer;
 use waybill_operations::jobs::{JobSummary, search};
+use waybill_operations::owed::states::Badge;
 use waybill_operations::words::bounded;
 
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
+use crate::widgets::card;
+use crate::widgets::days::{called, delivery, state_badge};
 use crate::widgets::form::Form;
 use crate::widgets::selection::{self, BulkAction};
-use crate::widgets::table::{Cell, Table, name, pager, pages};
+use crate::widgets::table::{Cell, Table, pager, pages};
 use crate::widgets::text::{prose, refusal};
-use crate::widgets::{badge, card};
 
 /// The job's page has the whole reason.
 const MOST_OF_A_REASON: usize = 160;
 
 const VIEWS: [(&str, &str); 5] = [
     ("All", ""),
-    ("Unknown", "state:unknown"),
+    ("Outcome unknown", "state:unknown"),
     ("Failed", "state:failed"),
     ("Under way", "state:queued,running,delivering"),
     ("Today", "on:today"),
@@ -40,7 +43,12 @@ fn bulk_actions() -> Vec<BulkAction> {
                 .reason(),
             field: "previewed",
         },
-        BulkAction { form: super::attention::dismiss_all("Dismiss", json!({})), field: "jobs" },
+        BulkAction {
+            form: Form::new::<GiveUpJob>("Give up", json!({}))
+                .means("No file of these deliveries leaves any more. A job that owes rows is left as it is: give it up on its page.")
+                .reason(),
+            field: "each_job",
+        },
     ]
 }
 
@@ -63,14 +71,14 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
                     .items
                     .iter()
                     .any(|job| job.awaits_standing_order || ["Queued", "Running"].contains(&job.status.as_str()));
-            let mut table = table(visit, &page.items, &destinations);
+            let mut table = table(visit, &page.items);
             if visit.may::<CancelJobs>() {
-                table = table.selectable(page.items.iter().map(|job| (job.job, job.delivery_key.clone())));
+                table = table.selectable(page.items.iter().map(|job| (job.job, name_of(visit, job))));
             }
             let none = if search.is_empty() {
                 "No jobs yet."
             } else {
-                "No job of this tenant matches. A part of a key or file name is found only in the newest 5,000 jobs."
+                "No job of this tenant matches. A part of a key, file name or reference is found only in the newest 5,000 jobs."
             };
             (
                 html! { @if let Some(understood) = &page.understood { p.faint { (understood) } } div.card.jobs { (table.markup(none)) @if page.items.is_empty() { (elsewhere(visit, &search, &destinations)) } } (pager(visit, page.next.as_deref())) },
@@ -93,10 +101,11 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
                 @if visit.may::<CancelJobs>() && may_have_open { a.button href=(visit.link("/jobs/cancel", &[("q", &search)])) { "Cancel these…" } }
             }
         }
-        div #jobs.stack data-live { (rows) (results) }
+        div #jobs.stack data-live { (rows.cards) (results) }
         (selection::bar(visit, bulk_actions()))
     };
-    Ok(Page { table, ..Page::new("Jobs", body).live(3) })
+    let page = Page { table, ..Page::new("Jobs", body) };
+    Ok(if rows.has_reasons { page } else { page.live(3) })
 }
 
 pub(super) async fn cancel(visit: &Visit<'_>) -> Result<Page> {
@@ -114,7 +123,6 @@ pub(super) async fn cancel(visit: &Visit<'_>) -> Result<Page> {
     let form = Form::new::<CancelJobs>("Cancel them", known)
         .means(&format!("{} Only the jobs below are canceled, and each gets its own answer.", preview.sentence))
         .reason();
-    let destinations = visit.ask(ListDestinations {}).await?;
     let body = html! {
         div.heading {
             h1 { @if search.is_empty() { "Cancel all jobs of this tenant" } @else { "Cancel the jobs of " code { (search) } } }
@@ -122,16 +130,18 @@ pub(super) async fn cancel(visit: &Visit<'_>) -> Result<Page> {
         }
         @if let Some(understood) = &preview.about.understood { p.faint { (understood) } }
         @if !jobs.is_empty() { div.card { (form.inline(visit)) } }
-        div.preview { (card("As they were when this page was opened", &table(visit, jobs, &destinations).markup("All that match have ended, so there is nothing to cancel."))) }
+        div.preview { (card("As they were when this page was opened", &table(visit, jobs).markup("All that match have ended, so there is nothing to cancel."))) }
     };
     Ok(Page::new("Cancel jobs", body))
 }
 
-pub(super) fn table(visit: &Visit<'_>, jobs: &[JobSummary], destinations: &[DestinationSummary]) -> Table {
+/// What the job's delivery is called, after the name of its destination.
+pub(super) fn name_of(visit: &Visit<'_>, job: &JobSummary) -> String {
+    called(visit, &job.delivery_key, job.original_created_at.unwrap_or(job.created_at))
+}
+
+pub(super) fn table(visit: &Visit<'_>, jobs: &[JobSummary]) -> Table {
     let row = |job: &JobSummary| {
-        let destination =
-            destinations.iter().find(|one| one.destination == job.destination).map_or("", |one| &one.name);
-        let link = html! { a id={ "job-" (job.job) } href=(visit.job_link(job.job)) { b { (job.delivery_key) } } };
         // If the partner has answered, the reason is that answer, which the remark has too.
         let remarks = job
             .reason
@@ -139,22 +149,20 @@ pub(super) fn table(visit: &Visit<'_>, jobs: &[JobSummary], destinations: &[Dest
             .filter(|_| job.answer.is_none())
             .map(|reason| bounded(reason, MOST_OF_A_REASON))
             .chain(remark(job));
+        let below =
+            job.replaces.map(|_| "retry").into_iter().chain(job.file.as_deref()).collect::<Vec<_>>().join(" · ");
         [
+            Cell::new("", delivery(visit, job.job, &job.destination_name, &name_of(visit, job), &below)),
             Cell::new(
-                &job.delivery_key,
-                html! { (name(&job.delivery_key, &link)) @if job.replaces.is_some() { small { "replacement" } } },
+                "",
+                html! { (state_badge(Badge::of_job(job))) @for remark in remarks { small { (prose(visit, &remark)) } } },
             ),
-            Cell::new(
-                &job.state,
-                html! { (badge(&job.state)) @for remark in remarks { small { (prose(visit, &remark)) } } },
-            ),
-            Cell::name(destination),
-            Cell::name(job.file.as_deref().unwrap_or_default()),
+            Cell::number(job.rows),
             Cell::recent(visit, job.created_at),
             Cell::recent(visit, job.delivered_at),
         ]
     };
-    Table::new(["Delivery key", "State", "Destination", "File", "Created", "Delivered"], jobs.iter().map(row))
+    Table::new(["Delivery", "State", "Rows", "Created", "Delivered"], jobs.iter().map(row))
 }
 
 /// The table for the CSV, which has more columns than fit on a page.

@@ -9,16 +9,19 @@ mod evidence;
 mod health;
 mod job;
 mod job_actions;
+mod job_steps;
 mod jobs;
 mod kept_files;
 mod new_job;
 mod parameters;
 mod partner;
 mod partner_actions;
+mod partner_setup;
 mod partners;
 mod receipt;
 mod rows;
 mod schedules;
+mod statement;
 mod system;
 
 use futures::FutureExt as _;
@@ -26,11 +29,12 @@ use futures::future::BoxFuture;
 use maud::html;
 use waybill_operations::{Message, OperationError, Refusal, RefusalKind};
 
+pub(crate) use self::kept_files::for_approver;
 use crate::layout::{Page, framed};
 use crate::visit::{Result, Visit};
 use crate::widgets::text::refusal;
 
-pub const PATHS: [&str; 14] = [
+pub const PATHS: [&str; 15] = [
     "/",
     "/jobs",
     "/jobs/{job}",
@@ -41,6 +45,7 @@ pub const PATHS: [&str; 14] = [
     "/new",
     "/partners",
     "/partners/{destination}",
+    "/partners/{destination}/statement",
     "/charts",
     "/audit",
     "/system",
@@ -61,6 +66,7 @@ pub async fn show(mut visit: Visit<'_>, path: &str) -> Reply {
         Ok(Page { title, table: Some(table), .. }) if visit.parameter("format").is_some() => {
             return Reply::Csv { name: title.to_lowercase().replace(' ', "-"), text: table.csv() };
         }
+        Ok(Page { title, csv: Some(text), .. }) => return Reply::Csv { name: title, text },
         Ok(page) => (200, page),
         Err(error) => {
             let refused = Refusal::from(error);
@@ -101,6 +107,7 @@ fn find<'a>(visit: &'a Visit<'a>, path: &'a str) -> BoxFuture<'a, Result<Page>> 
         ["answers"] => answers::list(visit).boxed(),
         ["answers", answer] => answers::page(visit, answer).boxed(),
         ["new"] => new_job::page(visit).boxed(),
+        ["partners", destination, "statement"] => statement::page(visit, destination).boxed(),
         ["partners", destination] => partner::page(visit, destination).boxed(),
         _ => async { Err(OperationError::not_found("NotFound", Message::new("There is no page at this address."))) }
             .boxed(),

@@ -1,6 +1,4 @@
-//! One destination: its deliveries, where and what it sends, and what a person can do with it.
-
-use std::time::Duration;
+//! One destination, in tabs. The first has what needs a person, its share of files on time, its balance and its last deliveries.
 
 use maud::{Markup, html};
 use serde_json::json;
@@ -8,222 +6,153 @@ use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::job_reads::ListJobs;
 use waybill_api::requests::owed::{ShowAttention, ShowLastDays};
-use waybill_api::requests::partners::ShowSetup;
-use waybill_api::requests::replacements::{GiveStandingOrder, ShowStandingOrder};
-use waybill_api::requests::schedules::ListSchedules;
-use waybill_api::requests::serial::{SerialCounter, ShowSerial, StateSerial};
+use waybill_api::requests::owed_rows::BalanceRows;
+use waybill_api::requests::schedules::{ListSchedules, ScheduleSummary};
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::owed::last_days::LastDays;
-use waybill_operations::partners::{DestinationSetup, KeyFacts, KeyPurpose};
+use waybill_operations::row_words;
 use waybill_operations::words::{counted, sentence};
-use waybill_operations::{Message, OperationError};
 
-use super::{attention, partner_actions as actions};
+use super::{answers, attention, partner_actions as actions, partner_setup, rows, schedules};
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
-use crate::widgets::days::{days_gone_wrong, strip};
+use crate::widgets::days::strip;
 use crate::widgets::form::Form;
-use crate::widgets::text::{prose, recent, refusal, time};
-use crate::widgets::{badge, card, findings};
-
-/// Only a worker knows the bundle. The rest of the page does not wait longer than this for one.
-const SETUP_WITHIN: Duration = Duration::from_secs(6);
+use crate::widgets::text::{number, prose, recent};
+use crate::widgets::{badge, card};
 
 pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     let profile = visit.ask(ShowDestination { destination: typed.to_owned() }).await?;
-    let (summary, id) = (&profile.summary, profile.summary.destination.to_string());
-    let jobs =
-        visit.ask(ListJobs { destination: Some(id.clone()), limit: Limit(8), ..ListJobs::default() }).await?.items;
+    let summary = &profile.summary;
     let mut schedules = visit.ask(ListSchedules { runs: None }).await?;
     schedules.retain(|one| one.destination == summary.destination);
-    let counter = if profile.numbered {
-        Some(visit.ask(ShowSerial { destination: id.clone(), date: None }).await?)
-    } else {
-        None
-    };
-    let order = visit.ask(ShowStandingOrder { destination: id.clone() }).await?;
-    let setup = tokio::time::timeout(SETUP_WITHIN, visit.ask(ShowSetup { destination: id.clone() })).await;
-    let late =
-        |_| Err(OperationError::try_again("NoWorker", Message::new("no host with the role worker has answered")));
-    let (setup, no_setup) = match setup.unwrap_or_else(late) {
-        Ok(setup) => (Some(setup), None),
-        Err(error) => (None, Some(refusal(visit, error))),
-    };
-    let time_zone = Some(visit.preferences.zone.name().to_owned());
-    let last_days = visit.ask(ShowLastDays { destination: Some(id.clone()), time_zone }).await?;
-    let needs = attention::files_of(visit.ask(ShowAttention {}).await?, summary.destination);
     let runs = actions::run_now_buttons(visit, &profile, &schedules).await?;
-    let answers = super::answers::of_destination(visit, &profile).await?;
+    let wanted = visit.parameter("tab");
+    let tab = tabs_of(&profile).map(|(key, _)| key).find(|key| wanted.as_deref() == Some(key)).unwrap_or("overview");
+    let content = match tab {
+        "schedule" => schedule(visit, &profile, &schedules, &runs),
+        "rows" => rows::record(visit, &profile),
+        "answers" => answers::of_destination(visit, &profile).await?,
+        "setup" => partner_setup::tab(visit, &profile).await?,
+        _ => overview(visit, &profile, &schedules).await?,
+    };
     let body = html! {
         div #partner.stack data-live {
             div.heading {
                 h1 { (summary.name) " " (badge(&summary.status)) }
-                div.buttons { (actions::main(visit, &profile, &schedules, &runs)) }
+                div.buttons { (actions::main(visit, &profile, &schedules, &runs)) (actions::pause(visit, &profile)) }
             }
+            (tabs(visit, &profile, tab))
             @if let Some(why) = &summary.why {
                 div.note.warn.remedies { p { (prose(visit, &sentence(why))) } div.buttons { (actions::remedies(visit, &profile)) } }
             }
-            (attention::card(visit, &needs, false))
-            @if let Some(last) = last_days.first() { (card("Last 30 days", &recent_days(visit, last))) }
-            (card("Last deliveries", &html! {
-                (super::jobs::table(visit, &jobs, std::slice::from_ref(summary)).markup("No jobs yet."))
-                @if !jobs.is_empty() { a href=(visit.search_link(&format!("destination:\"{}\"", summary.name))) { "All its jobs" } }
-            }))
-            (answers)
-            div.columns {
-                div.stack {
-                    (card("File", &file(&profile, setup.as_ref(), visit)))
-                    (card("Schedule", &html! {
-                        @if let Some(expected) = &profile.expected { p { (prose(visit, expected)) } }
-                        @else if schedules.is_empty() { p.faint { "None. People or programs create its jobs, and nobody is told if one is missing. To be told, add " code { "[destination.expected]" } " to destinations.toml." } }
-                        (super::schedules::of_destination(visit, &schedules, if runs.len() > 1 { &runs } else { &[] }))
-                    }))
-                    (super::rows::record(visit, &profile))
-                    @if let Some(counter) = counter { (card("Serial numbers", &html! {
-                        p { (counter.sentence) }
-                        (state_serial(&counter.about).button(visit))
-                    })) }
-                    @if let Some(given) = &order.about.order { (card("Standing order", &html! {
-                        p { (sentence(&order.sentence)) }
-                        @if order.outcome == "Held" {
-                            (Form::new::<GiveStandingOrder>("Give it again", json!({ "destination": id, "times": given.times }))
-                                .means("It then covers the jobs that fail from now on, in your name.").reason().button(visit))
-                        }
-                    })) }
-                    (card("Contract", &html! { ul.steps { @for term in &profile.contract { li { (sentence(term)) } } } }))
-                }
-                div.stack {
-                    (card("Server", &html! {
-                        (server(&profile, setup.as_ref(), visit))
-                        @if let Some(why) = no_setup { small { "The folder, the keys and the query are in the bundle." } (why) }
-                        (last_check(visit, &profile))
-                        div.buttons { @if summary.why.is_none() { (actions::check(visit, &profile)) } (actions::disable(visit, &profile)) }
-                    }))
-                    (card("To change this partner", &files_to_edit(&profile, setup.as_ref())))
-                }
-            }
+            (content)
         }
     };
     Ok(Page::new(&summary.name, body).live(5))
 }
 
-const fn protects_file(key: &KeyFacts) -> bool {
-    matches!(key.purpose, KeyPurpose::Encryption | KeyPurpose::Signing | KeyPurpose::Openpgp | KeyPurpose::ZipPassword)
+/// The tabs that a destination has, each by its name in the address and its title.
+fn tabs_of(profile: &DestinationProfile) -> impl Iterator<Item = (&'static str, &'static str)> {
+    [
+        Some(("overview", "Overview")),
+        Some(("schedule", "Schedule")),
+        (!profile.keyed_queries.is_empty()).then_some(("rows", "Rows")),
+        profile.answers.as_ref().map(|_| ("answers", "Answers")),
+        Some(("setup", "Setup")),
+    ]
+    .into_iter()
+    .flatten()
 }
 
-fn recent_days(visit: &Visit<'_>, last: &LastDays) -> Markup {
+pub(super) fn tabs(visit: &Visit<'_>, profile: &DestinationProfile, current: &str) -> Markup {
+    let destination = profile.summary.destination;
     html! {
-        (strip(visit, last))
-        div.heading {
-            span.faint { (days_gone_wrong(last)) }
-            span {
-                span.faint { "Last delivery: " }
-                @if let Some((job, at)) = last.last_job.zip(last.last_delivered_at) { a href=(visit.job_link(job)) { (recent(visit, at)) } } @else { "none yet" }
+        nav.page-tabs aria-label="This partner" {
+            @for (key, title) in tabs_of(profile) {
+                a href=(visit.tab_link(destination, key)) aria-current=[(key == current).then_some("page")] { (title) }
             }
-            span { span.faint { "Next due: " } @if let Some(at) = last.next_due_at { (recent(visit, at)) } @else { "none is planned" } }
+            a href=(visit.link(&format!("/partners/{destination}/statement"), &[])) aria-current=[(current == "statement").then_some("page")] { "Statement" }
         }
     }
 }
 
-fn file(profile: &DestinationProfile, setup: Option<&DestinationSetup>, visit: &Visit<'_>) -> Markup {
-    let name = setup.and_then(|setup| setup.file_name.as_ref()).unwrap_or(&profile.final_name);
-    let queries = setup.and_then(|setup| setup.queries.as_ref());
-    html! {
-        dl.facts {
-            dt { "Name" } dd { code { (name) } }
-            dt { "Format" } dd { @if profile.builds_files() { (profile.builder.trim_start_matches("builtin:")) } @else { "finished files" } }
-            @if let Some(zone) = &profile.time_zone { dt { "Time zone" } dd { (zone) } }
-            @for key in setup.iter().flat_map(|setup| &setup.keys).filter(|key| protects_file(key)) { (key_row(visit, key)) }
-            @for (label, words) in profile.keeping.in_words() { dt { (label) } dd { (words) } }
-            @if setup.is_some() && queries.is_none() && profile.builds_files() { dt { "Query" } dd.faint { "Needs the role operator." } }
+async fn overview(visit: &Visit<'_>, profile: &DestinationProfile, schedules: &[ScheduleSummary]) -> Result<Markup> {
+    let (summary, destination) = (&profile.summary, Some(profile.summary.destination.to_string()));
+    let time_zone = Some(visit.preferences.zone.name().to_owned());
+    let (jobs, last_days, needs) = futures::try_join!(
+        visit.ask(ListJobs { destination: destination.clone(), limit: Limit(8), ..ListJobs::default() }),
+        visit.ask(ShowLastDays { destination, time_zone }),
+        visit.ask(ShowAttention {})
+    )?;
+    let mut needs = attention::of_destination(needs, summary.destination);
+    // The note above has this, with its buttons.
+    needs.concerns.retain(|concern| concern.kind != "needs_attention");
+    let inbox = attention::card(visit, &needs).await?;
+    Ok(html! {
+        div.figures {
+            @if profile.withholds_rows { (balance(visit, profile)) }
+            @if let Some(last) = last_days.first() { (on_time(visit, last)) }
         }
-        @for (name, sql) in queries.into_iter().flatten() {
-            div.query {
-                span.faint { "Query" @if queries.is_some_and(|all| all.len() > 1) { " " (name) } }
-                pre.excerpt.wraps tabindex="0" role="group" aria-label={ "The query " (name) } { @for line in sql.trim().lines() { span { (line) "\n" } } }
+        @if let Some(problem) = schedules.iter().find_map(schedules::problem) {
+            p.note.warn { a href=(visit.tab_link(summary.destination, "schedule")) { "A schedule needs a person." } " " (problem) }
+        }
+        (inbox)
+        div.jobs { (card("Last deliveries", &html! {
+            (super::jobs::table(visit, &jobs.items).markup("No jobs yet."))
+            @if !jobs.items.is_empty() { a href=(visit.search_link(&format!("destination:\"{}\"", summary.name))) { "All its jobs" } }
+        })) }
+    })
+}
+
+fn balance(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
+    let (record, destination) = (&profile.record_of_rows, profile.summary.destination);
+    let owed: u64 = record.owed.values().sum();
+    let check = Form::new::<BalanceRows>("Balance now", json!({ "destination": destination }))
+        .means("The record is checked against the source. Nothing is sent.");
+    card(
+        "Balance",
+        &html! {
+            p.figure { b { (counted(owed, "row")) } " " span.faint { "owed" } }
+            @if let Some(sentence) = row_words::owed(&record.owed) { p { (sentence) } }
+            @match record.balanced_at.zip(record.balance.as_ref()) {
+                Some((at, found)) => p.faint { "Checked against the source " (recent(visit, at)) ". " (prose(visit, found)) },
+                None => p.faint { "The record has not been checked against the source yet." },
             }
-        }
-    }
+            div.buttons { (check.button(visit)) @if owed > 0 { (rows::owed(destination).button(visit)) } }
+        },
+    )
 }
 
-fn server(profile: &DestinationProfile, setup: Option<&DestinationSetup>, visit: &Visit<'_>) -> Markup {
-    let address =
-        setup.map_or(Some(&profile.server).filter(|server| *server != "file://"), |setup| setup.server.as_ref());
-    html! { dl.facts {
-        dt { "Address" } dd { @if let Some(address) = address { code { (address) } } @else { "a directory on the host" } }
-        @if let Some(setup) = setup {
-            dt { @if setup.routes.is_some() { "Path" } @else { "Folder" } }
-            dd { @if setup.folder == "." { "the login's own" } @else { code { (setup.folder) } } }
-            @for route in setup.routes.iter().flatten() { dt { "Route" } dd { (route) } }
-            @for key in setup.keys.iter().filter(|key| !protects_file(key)) { (key_row(visit, key)) }
-        }
-    } }
-}
-
-fn key_row(visit: &Visit<'_>, key: &KeyFacts) -> Markup {
-    html! {
-        dt { (key.purpose.label()) }
-        dd {
-            @if let Some(fingerprint) = &key.fingerprint { code { (fingerprint) } }
-            @if let Some(at) = key.expires_at { small { "Expires " (time(visit, at)) } }
-            @match (&key.problem, &key.kept_in, &key.fingerprint) {
-                (Some(problem), ..) => p.note.bad { (prose(visit, &sentence(problem))) },
-                (None, Some(place), Some(_)) => small { "in " (place) },
-                (None, Some(place), None) => { "in " code { (place) } },
-                (None, None, Some(_)) => {},
-                (None, None, None) => "kept on the host",
+fn on_time(visit: &Visit<'_>, last: &LastDays) -> Markup {
+    let counts = last.punctuality.unwrap_or_default();
+    card(
+        "Files on time",
+        &html! {
+            p.figure title="By its deadline, or without one on the day on which it was due" {
+                @if let Some(percent) = counts.percent() {
+                    b { (percent) "%" } " " span.faint { (number(counts.on_time.into())) " of " (number(counts.files.into())) " in the last 30 days" }
+                } @else { b { "–" } " " span.faint { "no file counts yet" } }
             }
-        }
-    }
-}
-
-/// The findings are folded away unless one of them contradicts the contract.
-fn last_check(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
-    let Some(check) = &profile.check else { return html! { p.faint { "Not checked since its last change." } } };
-    let against = check.contradictions().count() as u64;
-    html! {
-        details.check-result open[against > 0 || check.problem.is_some()] {
-            summary {
-                @if check.problem.is_some() { "The check failed on " }
-                @else if against > 0 { "The check found " (counted(against, "contradiction")) " on " }
-                @else { "The check passed on " }
-                (time(visit, check.finished_at))
+            (strip(visit, last))
+            div.heading {
+                span {
+                    span.faint { "Last delivery: " }
+                    @if let Some((job, at)) = last.last_job.zip(last.last_delivered_at) { a href=(visit.job_link(job)) { (recent(visit, at)) } } @else { "none yet" }
+                }
+                span { span.faint { "Next due: " } @if let Some(at) = last.next_due_at { (recent(visit, at)) } @else { "none is planned" } }
             }
-            @if let Some(problem) = &check.problem { p.note.bad { (prose(visit, &sentence(problem))) } }
-            (findings(visit, &check.findings))
-            small { "Requested by " (check.requested_by) "." }
-        }
-    }
+        },
+    )
 }
 
-fn files_to_edit(profile: &DestinationProfile, setup: Option<&DestinationSetup>) -> Markup {
-    let (destinations, partner) =
-        setup.map_or(("destinations.toml", "partner.toml"), |setup| (&setup.destinations_file, &setup.partner_file));
-    html! {
-        p { "Server, keys, query and schedule:" br; code { (destinations) } }
-        p { "Contract, format and file name:" br; code { (partner) } small { "Raise its revision, now " (profile.revision) ", with each change." } }
-        @if profile.summary.partner != profile.summary.name { small { "Both belong to the partner " (profile.summary.partner) "." } }
-    }
-}
-
-fn state_serial(counter: &SerialCounter) -> Form {
-    Form::new::<StateSerial>("State the last number", json!({ "destination": counter.destination }))
-        .required("last", "Last number", "The highest that may have reached them. State it again to mend a slip.")
-        .with(html! {
-            @if let Some(period) = &counter.period { label {
-                span { "Date" }
-                input name="date" type="date" value=[counter.date_to_state.as_ref().or(counter.date.as_ref())] required;
-                small { "The counter starts again each " (period) ". The number is the last of this date's " (period) "." }
-            } }
-            @if counter.wraps { label.check { input type="checkbox" name="started_again"; "The counter has started again since the latest number on record" } }
-        })
-        .with(html! { @for open in &counter.in_doubt { label {
-            span { "The open delivery " code { (open.delivery_key) } " has the number " (open.serial) }
-            select name={ "jobs." (open.job) } {
-                option value="" { "Choose, if that is not above the last number" }
-                option value="keep" { "Keep it: they have no file with that number" }
-                @if open.can_be_renumbered { option value="renumber" { "Renumber it: they have another file with that number" } }
-            }
-        } } })
-        .reason()
+fn schedule(visit: &Visit<'_>, profile: &DestinationProfile, all: &[ScheduleSummary], runs: &[Markup]) -> Markup {
+    card(
+        "Schedule",
+        &html! {
+            @if let Some(expected) = &profile.expected { p { (prose(visit, expected)) } }
+            @else if all.is_empty() { p.faint { "None. People or programs create its jobs, and nobody is told if one is missing. To be told, add " code { "[destination.expected]" } " to destinations.toml." } }
+            (schedules::of_destination(visit, all, if runs.len() > 1 { runs } else { &[] }))
+        },
+    )
 }

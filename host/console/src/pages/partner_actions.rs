@@ -43,18 +43,17 @@ pub(super) fn main(
     }
 }
 
-pub(super) fn disable(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
-    let form = Form::new::<PauseDestination>("Disable", known(profile))
-        .means("Its jobs wait in the queue until somebody enables it. Jobs that have started go on.")
+pub(super) fn pause(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
+    let form = Form::new::<PauseDestination>("Pause", known(profile))
+        .means("Its jobs wait in the queue until somebody resumes it. Jobs that have started go on.")
         .reason();
     html! { @if profile.summary.status != DISABLED { (form.button(visit)) } }
 }
 
 /// What makes a destination ready again.
 pub(super) fn remedies(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
-    let label = if profile.summary.status == DISABLED { "Enable" } else { "Resume" };
     let resume =
-        Form::new::<ResumeDestination>(label, known(profile)).means("Its waiting jobs are tried at once.").reason();
+        Form::new::<ResumeDestination>("Resume", known(profile)).means("Its waiting jobs are tried at once.").reason();
     html! { (check(visit, profile)) (resume.button(visit)) }
 }
 

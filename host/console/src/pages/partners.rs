@@ -1,13 +1,17 @@
 //! The list of partners.
 
-use maud::html;
+use maud::{Markup, html};
 use waybill_api::requests::destinations::ListDestinations;
 use waybill_api::requests::owed::{ShowAttention, ShowLastDays};
 use waybill_api::requests::partners::ListPartners;
+use waybill_operations::destinations::DestinationSummary;
+use waybill_operations::owed::inbox::{About, Item};
+use waybill_operations::owed::last_days::LastDays;
 
+use super::attention;
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
-use crate::widgets::days::{days_gone_wrong, strip};
+use crate::widgets::days::{days_gone_wrong, state_badge, strip};
 use crate::widgets::table::{Cell, Table, pager};
 use crate::widgets::text::{prose, refusal};
 use crate::widgets::{badge, copyable};
@@ -16,24 +20,23 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
     let all = if visit.tenant.is_some() { visit.ask(ListDestinations {}).await? } else { Vec::new() };
     let request = ShowLastDays { destination: None, time_zone: Some(visit.preferences.zone.name().to_owned()) };
     let last_days = if all.is_empty() { Vec::new() } else { visit.ask(request).await? };
-    let problems = if all.is_empty() { Vec::new() } else { visit.ask(ShowAttention {}).await?.problems };
-    let is_owed = |destination| problems.iter().any(|problem| problem.destination == destination);
-    let rows = all.iter().map(|one| {
-        let why = one.why.as_deref().unwrap_or_default();
-        let last = last_days.iter().find(|last| last.destination == one.destination);
+    let needs = if all.is_empty() { None } else { Some(visit.ask(ShowAttention {}).await?) };
+    let items = needs.as_ref().map(|needs| attention::items(visit, needs)).unwrap_or_default();
+    let last_of = |one: &DestinationSummary| last_days.iter().find(|last| last.destination == one.destination);
+    let row = |one: &DestinationSummary| {
+        let (last, id) = (last_of(one), one.destination);
+        let name = html! { a.plain href=(visit.destination_link(id)) { (one.name) } @if one.partner != one.name { small { (one.partner) } } };
         [
-            Cell::link(&one.name, &visit.destination_link(one.destination)),
-            Cell::name(&one.partner),
-            Cell::new(&one.status, html! { (badge(&one.status)) @if is_owed(one.destination) { " " span.badge.bad { "owed a file" } } small { (prose(visit, why)) } }),
-            Cell::new(
-                last.map(days_gone_wrong).unwrap_or_default(),
-                html! { @if let Some(last) = last { (strip(visit, last)) } },
-            ),
+            Cell::new("", name),
+            Cell::new("", state(visit, one, &items)),
+            Cell::new("", html! { @if let Some(last) = last { (strip(visit, last)) } }),
             Cell::recent(visit, last.and_then(|last| last.last_delivered_at)),
             Cell::recent(visit, last.and_then(|last| last.next_due_at)),
+            Cell::link("Statement", &visit.link(&format!("/partners/{id}/statement"), &[])),
         ]
-    });
-    let table = Table::new(["Destination", "Partner", "State", "Last 30 days", "Last delivery", "Next due"], rows);
+    };
+    let table =
+        Table::new(["Partner", "State", "Last 30 days", "Last delivery", "Next due", "By month"], all.iter().map(row));
     let bundles = if visit.may::<ListPartners>() {
         visit.ask(ListPartners {}).await.map(|all| all.items)
     } else {
@@ -60,5 +63,34 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
             }
         }
     };
-    Ok(Page::new("Partners", body).with(table))
+    Ok(Page::new("Partners", body).with(download(visit, all.iter().map(|one| (one, last_of(one))))))
+}
+
+/// The worst thing that needs a person there, and the destination's own state. Ready is left out beside such a thing.
+fn state(visit: &Visit<'_>, one: &DestinationSummary, items: &[Item<'_>]) -> Markup {
+    let is_own = |item: &&Item<'_>| item.about.place().is_some_and(|(_, id)| id == one.destination);
+    let is_its_state =
+        |item: &Item<'_>| matches!(item.about, About::Concern(concern) if concern.kind == "needs_attention");
+    let mut own = items.iter().filter(is_own).filter(|item| !is_its_state(item));
+    let worst = own.next();
+    html! {
+        @if let Some(worst) = worst { (state_badge(worst.badge)) " " }
+        @if let more @ 1.. = own.count() { span.faint { "and " (more) " more " } }
+        @if one.why.is_some() || worst.is_none() { (badge(&one.status)) }
+        @if let Some(why) = &one.why { small { (prose(visit, why)) } }
+    }
+}
+
+fn download<'a>(visit: &Visit<'_>, all: impl Iterator<Item = (&'a DestinationSummary, Option<&'a LastDays>)>) -> Table {
+    let rows = all.map(|(one, last)| {
+        [
+            Cell::text(&one.name),
+            Cell::text(&one.partner),
+            Cell::text(&one.status),
+            Cell::text(&last.map(days_gone_wrong).unwrap_or_default()),
+            Cell::time(visit, last.and_then(|last| last.last_delivered_at)),
+            Cell::time(visit, last.and_then(|last| last.next_due_at)),
+        ]
+    });
+    Table::new(["Destination", "Partner", "State", "Last 30 days", "Last delivery", "Next due"], rows)
 }

@@ -22,7 +22,7 @@ pub(super) fn of_destination(visit: &Visit<'_>, all: &[ScheduleSummary], run_now
 }
 
 /// Says what is wrong with a schedule. The buttons below it are the advice.
-fn problem(one: &ScheduleSummary) -> Option<&'static str> {
+pub(super) fn problem(one: &ScheduleSummary) -> Option<&'static str> {
     let has = |cause| one.open_periods.iter().any(|period| period.cause == cause);
     Some(if one.held {
         "It waits for a person, because the database was restored or an older bundle brought it back."
@@ -50,14 +50,14 @@ fn schedule(visit: &Visit<'_>, one: &ScheduleSummary, run_now: Option<&Markup>) 
         } }
         @if let Some(problem) = problem(one) { p.note.warn { (problem) } }
         @if one.held {
-            (Form::new::<ResumeSchedule>("State its last run", known())
+            (Form::new::<ResumeSchedule>("Resume", known())
                 .means("Every run after that one gets its job.")
                 .with(html! { label { "The last run that may have reached them, in your time" input name="last" type="datetime-local" required; } })
                 .with(html! { label.check { input type="checkbox" name="exactly"; "Their last period ends at this very time, although the schedule has no run then" } })
                 .reason().button(visit))
         }
         @if one.jobs_with_changed_query > 0 && !one.removed {
-            (Form::new::<ApproveQuery>("Approve the current query", known())
+            (Form::new::<ApproveQuery>("Resume with the current query", known())
                 .means("The schedule's queued jobs are built with the query that is in force now.")
                 .reason().button(visit))
         }

@@ -6,16 +6,19 @@ use maud::{Markup, html};
 use crate::visit::Visit;
 
 /// The beginning of each command, with the page that takes its place and words that fit into the same sentence.
-const PLACES: [(&str, &str, &str); 9] = [
+const PLACES: [(&str, &str, &str); 11] = [
+    // Earlier releases have stored these three.
     ("destination list", "/partners", "the list of partners"),
     ("destination serial", "/partners", "see the partner's page"),
+    ("schedule list", "/partners", "the partner's page"),
+    ("partner serial", "/partners", "see the partner's page"),
     ("doctor", "/system", "the system's page"),
     ("host list", "/system", "the list of hosts"),
     ("job explain", "/jobs", "the job's page"),
     ("partner disable", "/partners", "on its page"),
     ("partner list", "/partners", "the list of partners"),
     ("plugin inspect", "/partners", "the list of partners"),
-    ("schedule list", "/partners", "the partner's page"),
+    ("partner show", "/partners", "the partner's page"),
 ];
 
 /// `None` if the text is no command, or if the console has no page for it.

@@ -1,40 +1,40 @@
 //! How files and days stand, in colours that only repeat their words.
 
 use maud::{Markup, html};
+use uuid::Uuid;
 use waybill_operations::owed::last_days::LastDays;
-use waybill_operations::owed::states::{FileState, Verdict, label};
+use waybill_operations::owed::states::{Badge, Tone, Verdict, tone_of_day};
+use waybill_operations::titles;
+use waybill_store::Timestamp;
 
 use crate::visit::Visit;
 
-pub const fn tone_of_state(state: FileState) -> &'static str {
-    match state {
-        FileState::Contradicted | FileState::Failed | FileState::Rejected | FileState::Missing => "bad",
-        FileState::RowsRefused
-        | FileState::RowsOwed
-        | FileState::Unknown
-        | FileState::Overdue
-        | FileState::Replacing => "warn",
-        FileState::Sending | FileState::RowsToFollow | FileState::Waiting => "busy",
-        FileState::Delivered => "good",
-        FileState::Planned
-        | FileState::RowsSettled
-        | FileState::NothingToSend
-        | FileState::Dismissed
-        | FileState::Canceled => "idle",
+/// The class of the style sheet that has this colour.
+pub const fn class(tone: Tone) -> &'static str {
+    match tone {
+        Tone::Bad => "bad",
+        Tone::Warn => "warn",
+        Tone::Busy => "busy",
+        Tone::Good => "good",
+        Tone::Idle => "idle",
     }
 }
 
-pub const fn tone_of_day(verdict: Verdict) -> &'static str {
-    match verdict {
-        Verdict::WentWrong => "bad",
-        Verdict::Unfinished => "busy",
-        Verdict::Delivered => "good",
-        Verdict::NothingSent => "idle",
-    }
+pub fn state_badge(badge: Badge) -> Markup {
+    html! { span.badge.(class(badge.tone)) { (badge.word) } }
 }
 
-pub fn state_badge(state: FileState) -> Markup {
-    html! { span.badge.(tone_of_state(state)) { (label(state)) } }
+/// What a delivery is called, after the name of its destination.
+pub fn called(visit: &Visit<'_>, key: &str, created: Timestamp) -> String {
+    titles::name(key, created.0, &visit.preferences.zone, waybill_telemetry::wall_clock())
+}
+
+/// A delivery in a table: its title as a link to the job, and a line below it, such as the file's name.
+pub fn delivery(visit: &Visit<'_>, job: Uuid, destination: &str, called: &str, below: &str) -> Markup {
+    html! {
+        a.delivery id={ "job-" (job) } href=(visit.job_link(job)) { b { (destination) } ", " (called) }
+        @if !below.is_empty() { small { (below) } }
+    }
 }
 
 /// Formats a date such as `2026-12-24`.
@@ -45,9 +45,9 @@ pub fn date(text: &str, format: &str) -> String {
 /// What a strip shows, in words.
 pub fn days_gone_wrong(last: &LastDays) -> String {
     match last.days.iter().filter(|day| day.verdict == Verdict::WentWrong).count() {
-        0 => "No day has a file that went wrong.".to_owned(),
-        1 => "1 day has a file that went wrong.".to_owned(),
-        days => format!("{days} days have files that went wrong."),
+        0 => "No file needs a person.".to_owned(),
+        1 => "1 day has a file that needs a person.".to_owned(),
+        days => format!("{days} days have files that need a person."),
     }
 }
 
@@ -59,7 +59,7 @@ pub fn strip(visit: &Visit<'_>, last: &LastDays) -> Markup {
             @for day in &last.days {
                 @let words = format!("{}: {}", date(&day.date, "%a %-d %b"), day.headline);
                 // Only the days that went wrong are stops for the keyboard, which would otherwise need 30 for each partner.
-                a.(tone_of_day(day.verdict)) href=(visit.link("/", &[("date", &day.date), ("destination", &destination)]))
+                a.(class(tone_of_day(&day.counts))) href=(visit.link("/", &[("date", &day.date), ("destination", &destination)]))
                     title=(words) aria-label=(words) tabindex=[(day.verdict != Verdict::WentWrong).then_some("-1")] {}
             }
         }

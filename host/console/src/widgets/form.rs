@@ -13,6 +13,7 @@ use crate::visit::Visit;
 pub struct Form {
     route: Route,
     title: String,
+    subject: String,
     known: Value,
     consequence: String,
     fields: Vec<Markup>,
@@ -27,6 +28,7 @@ impl Form {
         Self {
             route: O::ROUTE,
             title: title.to_owned(),
+            subject: String::new(),
             known,
             consequence: String::new(),
             fields: Vec::new(),
@@ -37,6 +39,15 @@ impl Form {
 
     pub fn means(self, consequence: &str) -> Self {
         Self { consequence: consequence.to_owned(), ..self }
+    }
+
+    pub fn titled(self, title: &str) -> Self {
+        Self { title: title.to_owned(), ..self }
+    }
+
+    /// Names the subject in the dialog, for a page that has the same button for several.
+    pub fn about(self, subject: &str) -> Self {
+        Self { subject: subject.to_owned(), ..self }
     }
 
     pub fn barred(self, why: Option<&'static str>) -> Self {
@@ -75,10 +86,15 @@ impl Form {
             } @else {
                 div.action {
                     button id={ "action-" (id) } data-open aria-haspopup="dialog" { (self.title) "…" }
-                    div hidden { h2 { (self.title) } (self.inline(visit)) }
+                    div hidden { h2 { (self.title) @if !self.subject.is_empty() { small { (self.subject) } } } (self.inline(visit)) }
                 }
             }
         }
+    }
+
+    /// False if the visitor would get a disabled button.
+    pub fn is_allowed(&self, visit: &Visit<'_>) -> bool {
+        self.obstacle(visit).is_none()
     }
 
     pub fn inline(&self, visit: &Visit<'_>) -> Markup {
@@ -104,6 +120,10 @@ impl Form {
             _ => self.barred.map_or_else(|| format!("Needs the role {}.", self.route.roles()), str::to_owned),
         })
     }
+}
+
+pub fn check(name: &str, label: &str) -> Markup {
+    html! { label.check { input type="checkbox" name=(name); (label) } }
 }
 
 pub fn optional(name: &str, kind: &str, label: &str, hint: &str) -> Markup {

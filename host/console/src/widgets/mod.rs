@@ -9,7 +9,9 @@ pub mod table;
 pub mod text;
 
 use maud::{Markup, html};
-use waybill_operations::destinations::status_word;
+use waybill_operations::destinations::{DISABLED, status_word};
+use waybill_operations::owed::states::Badge;
+use waybill_operations::words::sentence;
 use waybill_remote::{Finding, FindingStatus};
 
 use crate::visit::Visit;
@@ -18,18 +20,17 @@ pub fn card(title: &str, body: &Markup) -> Markup {
     html! { section.card { h2 { (title) } (body) } }
 }
 
-/// A job's or a destination's state. The colour only repeats the word.
+/// The state of a job by itself, of a destination, of a host or of a finding. The colour only repeats the word.
 pub fn badge(state: &str) -> Markup {
-    let (word, reason) = state.split_once('/').unwrap_or((state, ""));
-    let (tone, word) = match word {
-        "Completed" | "ready" | "running" | "agrees" => ("good", word),
-        "OutcomeUnknown" => ("warn", "Outcome unknown"),
-        "disabled" | "paused" => ("warn", status_word(word)),
-        "Failed" | "needs attention" | "silent" | "contradicts" | "refused" => ("bad", word),
-        "Running" | "Delivering" => ("busy", word),
-        _ => ("idle", word),
+    let (tone, word) = match state {
+        "ready" | "running" | "agrees" => ("good", state),
+        DISABLED => ("warn", "paused"),
+        "paused" => ("warn", status_word(state)),
+        "needs attention" | "silent" | "contradicts" | "refused" => ("bad", state),
+        _ => ("idle", state),
     };
-    html! { span.badge.(tone) { (word) @if !reason.is_empty() { ": " (text::spaced(reason)) } } }
+    let other = || html! { span.badge.(tone) { (sentence(word).trim_end_matches('.')) } };
+    Badge::of_status(state).map_or_else(other, days::state_badge)
 }
 
 pub fn copyable(text: &str) -> Markup {

@@ -14,7 +14,7 @@ use crate::visit::Visit;
 /// Finds what is formatted specially in a sentence: a time, a job's id, code, or a command that becomes a button.
 #[expect(clippy::unwrap_used, reason = "a constant, which every page uses")]
 static SPECIAL: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new("([0-9-]{10} [0-9:]{8}Z)|([Jj]ob |it, |replacement, |replacement of )([0-9a-f-]{36})|`([^`]+)`|waybill destination resume [0-9a-f-]{36} --tenant [0-9a-f-]{36} --as YOU|run: waybill partner check ([0-9a-f-]{36}) --as YOU").unwrap()
+    Regex::new("([0-9-]{10} [0-9:]{8}Z)|([Jj]ob |it, |replacement, |replacement of )([0-9a-f-]{36})|`([^`]+)`|waybill (?:destination|partner) resume [0-9a-f-]{36} --tenant [0-9a-f-]{36} --as YOU|run: waybill partner check ([0-9a-f-]{36}) --as YOU").unwrap()
 });
 
 pub fn prose(visit: &Visit<'_>, text: &str) -> Markup {
@@ -27,7 +27,7 @@ pub fn prose(visit: &Visit<'_>, text: &str) -> Markup {
                 (Some(at), ..) => { @if let Ok(at) = Timestamp::try_from(at.replace(' ', "T")) { (time(visit, at)) } @else { (at) } }
                 (_, Some((before, job)), _) => { (before) a href=(visit.job_link(job)) { (job) } }
                 (.., Some(code)) => { (super::advice::link_for(visit, code).unwrap_or_else(|| html! { code { (code) } })) }
-                _ => { @if let Some(id) = part(5).and_then(|id| id.parse().ok()) { a href=(visit.destination_link(id)) { "check the server" } } @else { "resume it." } }
+                _ => { @if let Some(id) = part(5).and_then(|id| id.parse().ok()) { a href=(visit.tab_link(id, "setup")) { "check the server" } } @else { "resume it." } }
             }
         }
         (text.get(end..).unwrap_or_default())
@@ -135,9 +135,10 @@ pub fn place_of(visit: &Visit<'_>, action: &Action) -> (String, &'static str) {
         ),
         Action::ListJobs { .. } => (visit.link("/jobs", &[]), "Jobs"),
         Action::ListDestinations { .. } => (visit.link("/partners", &[]), "Partners"),
-        Action::AnswerQuestion { destination, .. }
-        | Action::ListOwedRows { destination, .. }
-        | Action::CheckServer { destination, .. } => (visit.destination_link(*destination), "Check the server"),
+        Action::AnswerQuestion { destination, .. } | Action::ListOwedRows { destination, .. } => {
+            (visit.tab_link(*destination, "rows"), "Open its rows")
+        }
+        Action::CheckServer { destination, .. } => (visit.tab_link(*destination, "setup"), "Check the server"),
         Action::EnableDestination { destination, .. } | Action::ResumeDestination { destination, .. } => {
             (visit.destination_link(*destination), "Open the destination")
         }

@@ -32,7 +32,7 @@ pub(super) fn remarks(job: &Job, conditions: &Conditions) -> impl Iterator<Item 
     .chain(kept_file::remarks(conditions))
 }
 
-pub(super) fn awaits_approval(job: &Job, conditions: &Conditions) -> bool {
+pub(crate) fn awaits_approval(job: &Job, conditions: &Conditions) -> bool {
     // A member is approved with its set, unless it is a replacement.
     let is_member = job.replaces.is_none() && conditions.set.as_ref().is_some_and(FileSet::is_member);
     job.status == Status::Queued
@@ -67,13 +67,16 @@ pub(super) fn steps(job: &Job, conditions: &Conditions, mut steps: Vec<Step>) ->
     if awaits_approval(job, conditions) {
         steps.retain(|step| !matches!(step.action, Some(Action::Watch(_))));
         let instruction = match conditions.file_to_approve() {
+            Some(kept) if kept_file::has_earlier_content(kept) => {
+                "Approve it only if the partner must get the same content twice. `waybill job preview` shows what is in it."
+            }
             Some(kept) if kept.needs_second_person => {
                 "A second person must look at the file and approve it, with their own token or sign-in. Exactly these bytes then leave. \
-                 `waybill job preview` shows its first lines."
+                 `waybill job preview` shows what is in it."
             }
             Some(_) => {
                 "Look at the file, and approve it if it is right. Exactly these bytes then leave. \
-                 `waybill job preview` shows its first lines."
+                 `waybill job preview` shows what is in it."
             }
             None => {
                 "If so little is right, approve it. The file is built again, and leaves unless it has become smaller."

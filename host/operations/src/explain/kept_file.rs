@@ -3,6 +3,7 @@
 use waybill_rules::file_set::FileSet;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{FailureReason, Status};
+use waybill_rules::keeping::KeptFile;
 use waybill_rules::policy::Conditions;
 
 use super::family::Family;
@@ -16,12 +17,13 @@ const NAME: usize = 200;
 /// The most words that are quoted from a person.
 const QUOTED_WORDS: usize = 20;
 
-/// Sentences about the approval, about the upload's own name, and about the other deliveries of the same file.
+/// Sentences about the approval, the reference and the upload's own name, and about the other deliveries of the same file.
 pub(super) fn remarks(conditions: &Conditions) -> Vec<String> {
     let approver = conditions.kept.as_ref().and_then(|kept| kept.approved_by.as_ref());
     let mut remarks = Vec::from_iter(approver.map(|person| format!("{} approved it.", bounded(person, NAME))));
     let issuer = conditions.kept.as_ref().and_then(|kept| kept.token_issued_by.as_ref());
     remarks.extend(issuer.map(|author| format!("Their token came from the job's author {}.", bounded(author, NAME))));
+    remarks.extend(conditions.reference.iter().map(|word| format!("Its reference is {}.", bounded(word, NAME))));
     let uploaded = conditions.upload.as_ref().and_then(|upload| upload.name.as_ref());
     remarks.extend(uploaded.map(|name| format!("It was uploaded as {}.", bounded(name, NAME))));
     remarks.extend(conditions.resends.iter().map(|first| {
@@ -42,6 +44,11 @@ pub(super) fn remarks(conditions: &Conditions) -> Vec<String> {
         )
     }));
     remarks
+}
+
+/// True if the file waits because an earlier delivery had the same content. Only the worker's sentence records that.
+pub(super) fn has_earlier_content(kept: &KeptFile) -> bool {
+    kept.waits_because.as_ref().is_some_and(|why| why.contains("the same content as the delivery"))
 }
 
 /// True of a resend that has ended without a delivery, if a later one has delivered the file or still may.
@@ -120,7 +127,7 @@ pub(super) fn adjust_steps(job: &Job, conditions: &Conditions, steps: &mut Vec<S
         steps.retain(|step| !matches!(step.action, Some(Action::Replace { .. })));
         steps.insert(
             0,
-            Step::new(Action::Replace { job: original, file_removed: true }, instruction)
+            Step::new(Action::Replace { job: original, file_removed: true, is_unknown: false }, instruction)
                 .then(Consequence::SendsKeptFile),
         );
     } else if is_occupied && conditions.resends.is_some() {

@@ -50,6 +50,7 @@ use std::time::Duration;
 pub use brief::Recommendation;
 pub(crate) use cause::PLUGIN_ERROR;
 pub use cause::{cause, cause_without_values};
+pub(crate) use conditions::awaits_approval;
 pub(crate) use delivery::older_over_newer;
 pub use delivery::{Delivery, DeliveryState};
 pub(crate) use family::Family;
@@ -204,7 +205,7 @@ impl Record {
             cancellations: store::cancellations_of(pool, job.tenant, job.id).await?,
             edits: store::edits_of(pool, job.tenant, job.id).await?,
             destination,
-            zone: zone(pool, &job).await?,
+            zone: zone(pool, job.tenant, job.destination).await?,
             tenant_option: tenant_option(pool, &job).await?,
             disabled_by,
             waits,
@@ -333,8 +334,9 @@ async fn problem_of(pool: &Pool, job: &Job, conditions: &Conditions) -> Result<O
     Ok(problem.filter(|problem| problem.job == Some(job.id)))
 }
 
-async fn zone(pool: &Pool, job: &Job) -> Result<Zone, StoreError> {
-    let terms = store::registered_terms(pool, job.tenant, job.destination).await?;
+/// The destination's time zone, or UTC.
+pub(crate) async fn zone(pool: &Pool, tenant: uuid::Uuid, destination: uuid::Uuid) -> Result<Zone, StoreError> {
+    let terms = store::registered_terms(pool, tenant, destination).await?;
     let zone = terms.and_then(|terms| Zone::deserialize(terms.rules.get("time_zone")?).ok());
     Ok(zone.unwrap_or_default())
 }

@@ -6,8 +6,10 @@ use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_store::answers::summaries::Standing;
+use waybill_store::owed::problems::FileState;
 use waybill_store::{self as store, AttemptEvent, JobFilter, Pool, Timestamp};
 
+use super::kept::Comparison;
 use super::kept::summary::KeptFileSummary;
 use super::search;
 use crate::action::{Action, JobRef};
@@ -23,11 +25,8 @@ pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError
     let job = find(pool, job).await?;
     let family = explain::Family::read(pool, &job).await?;
     let own = JobSummary::of(&job, family.events(job.id));
+    let own = store::circumstances_of(pool, &[job.id]).await?.iter().fold(own, |own, around| own.among(&job, around));
     let summary = JobSummary {
-        destination_name: store::destination_state(pool, job.destination)
-            .await?
-            .map(|state| state.name)
-            .unwrap_or_default(),
         reason: first_sentence(waits_of(pool, &job).await?).or(own.reason),
         awaits_standing_order: family.pending_order().is_some() && family.latest() == Some(job.id),
         delivery: Some(explain::Delivery::of(&job, &family)),
@@ -42,6 +41,8 @@ pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError
     let conditions = store::job_conditions(pool, job.id).await?;
     let kept_files = KeptFileSummary::all_of(&job, &conditions);
     let keyed_rows = explain::rows::read(pool, &job, &conditions).await?;
+    let is_to_approve = explain::awaits_approval(&job, &conditions) && conditions.file_to_approve().is_some();
+    let comparison = if is_to_approve { Some(Comparison::read(pool, job.id).await?) } else { None };
     let waybill_rules::policy::Conditions {
         rows,
         serial,
@@ -56,6 +57,8 @@ pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError
     } = conditions;
     Ok(JobSummary {
         kept_files,
+        comparison,
+        reference: conditions.reference,
         keyed_rows,
         uploaded_as: upload.and_then(|upload| upload.name),
         rows,
@@ -148,7 +151,7 @@ async fn summaries(pool: &Pool, found: &[Job]) -> Result<Vec<JobSummary>, Operat
         let mut summary =
             JobSummary { awaits_standing_order: awaiting.contains(&job.id), ..JobSummary::of(job, events) };
         if let Some(around) = circumstances.iter().find(|around| around.job == job.id) {
-            summary.destination_name.clone_from(&around.destination_name);
+            summary = summary.among(job, around);
             summary.reason = first_sentence(waits.read(pool, job, around).await?).or(summary.reason);
         }
         summary.standing = standings.of(job.id);
@@ -233,6 +236,12 @@ pub struct JobSummary {
     pub state: String,
     pub status: String,
     pub failure_reason: Option<String>,
+    /// How its delivery stands, as on the day's page. Absent if another job shows that, or if `status` says it all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file_state: Option<FileState>,
+    /// It waits until a person approves it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_approval: bool,
     pub delivery_key: String,
     pub destination: Uuid,
     #[serde(default)]
@@ -247,9 +256,9 @@ pub struct JobSummary {
     /// Its own start time, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_before: Option<Timestamp>,
-    /// This and the next three are left out of lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rows: Option<u64>,
+    /// This and the next two are left out of lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serial: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -282,6 +291,9 @@ pub struct JobSummary {
     #[schemars(with = "Option<serde_json::Map<String, serde_json::Value>>")]
     pub rejection: Option<serde_json::Value>,
     pub replaces: Option<Uuid>,
+    /// When the job that it replaces was created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub original_created_at: Option<Timestamp>,
     /// Whether this replacement's file has other bytes than the one before it. This and the next five are left out of lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub differs_from_earlier: Option<bool>,
@@ -297,6 +309,12 @@ pub struct JobSummary {
     /// Its kept file. The job of a set has all files of the set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept_files: Vec<KeptFileSummary>,
+    /// While its kept file awaits an approval: its total, beside those of the last files. It is left out of lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub comparison: Option<Comparison>,
+    /// The word by which the partner quotes its file, such as a message id. It is left out of lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reference: Option<String>,
     /// The name that its uploaded file had at the sender.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uploaded_as: Option<String>,
@@ -323,6 +341,21 @@ impl JobSummary {
         self.standing.as_ref().filter(|one| one.result.is_some() && !is_doubted).map(|one| one.summary.as_str())
     }
 
+    fn among(self, job: &Job, around: &store::Circumstances) -> Self {
+        let conditions = around.conditions.as_deref();
+        Self {
+            destination_name: around.destination_name.clone(),
+            file_state: around.file_state,
+            awaits_approval: conditions.is_some_and(|conditions| explain::awaits_approval(job, conditions)),
+            rows: around
+                .rows
+                .and_then(|rows| rows.try_into().ok())
+                .or(conditions.and_then(|all| all.kept.as_ref()?.rows)),
+            original_created_at: around.original_created_at,
+            ..self
+        }
+    }
+
     /// `events` are needed only of a job that is Completed or Failed, or whose outcome is unknown.
     fn of(job: &Job, events: &[AttemptEvent]) -> Self {
         Self {
@@ -330,6 +363,8 @@ impl JobSummary {
             state: words::state(job.status, job.failure_reason),
             status: job.status.to_string(),
             failure_reason: job.failure_reason.map(|reason| reason.to_string()),
+            file_state: None,
+            awaits_approval: false,
             delivery_key: job.delivery_key.clone(),
             destination: job.destination,
             destination_name: String::new(),
@@ -355,11 +390,14 @@ impl JobSummary {
             delivery: None,
             rejection: job.rejection.clone(),
             replaces: job.replaces,
+            original_created_at: None,
             differs_from_earlier: None,
             resends: None,
             resent_by: Vec::new(),
             set: None,
             kept_files: Vec::new(),
+            comparison: None,
+            reference: None,
             uploaded_as: None,
             keyed_rows: None,
             created_at: Timestamp(job.created_at),

@@ -5,14 +5,15 @@ use std::collections::{BTreeSet, HashMap};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_store::Pool;
 use waybill_store::health::{self, Concern};
 use waybill_store::hosts::{self, HostRole};
 use waybill_store::owed::findings::{self, RecordedFinding};
 use waybill_store::owed::problems::{self, FileState, Problem};
+use waybill_store::{self as store, Pool, StoreError, Timestamp};
 
 use super::day::{best_cause, causes_of, needs_cause, owed_rows};
 use crate::error::OperationError;
+use crate::explain;
 use crate::standing::{self, Standings};
 
 /// The most problems of one state that are listed.
@@ -26,7 +27,7 @@ pub const CONCERNS: [(&str, &str, &str); 21] = [
     ("answers_not_fetched", "Answers not fetched", "A refusal may go unseen until this is fixed."),
     ("answer_overdue", "Answer is overdue", "The partner has not decided on this file within the agreed period."),
     ("needs_attention", "Needs attention", "Its jobs wait until somebody fixes it."),
-    ("order_blocked", "Holds up others", "Later jobs wait until it is settled, replaced or released."),
+    ("order_blocked", "Holds up others", "Later jobs wait until it is settled, retried or given up."),
     ("approval", "Needs approval", "The file is built, and leaves once a person approves it."),
     ("small_export", "Needs approval", "The export is empty, or much smaller than expected."),
     ("serial_held", "Numbers wait", "After the restore, somebody must state the last one."),
@@ -83,6 +84,9 @@ pub async fn read(
         hosts::list(pool)
     )?;
     fill_in_causes(pool, &mut owed.listed).await?;
+    for problem in owed.listed.iter_mut().filter(|problem| problem.state == FileState::Unknown) {
+        problem.awaited_until = awaited_until(pool, problem).await?;
+    }
     let is_listed = |concern: &Concern| {
         owed.listed.iter().any(|problem| problem.state == FileState::Unknown && problem.job == concern.job)
     };
@@ -98,6 +102,13 @@ pub async fn read(
         findings,
         stopped: [HostRole::Worker, HostRole::Upkeep].into_iter().any(|role| !hosts.iter().any(|host| host.runs(role))),
     })
+}
+
+async fn awaited_until(pool: &Pool, problem: &Problem) -> Result<Option<Timestamp>, StoreError> {
+    let Some(id) = problem.job else { return Ok(None) };
+    let Some(job) = store::find_tenant_job(pool, problem.tenant, id).await? else { return Ok(None) };
+    let partner = explain::read_partner_side(pool, &job, &explain::Family::read(pool, &job).await?).await?;
+    Ok(partner.awaited.filter(|awaited| !awaited.over).map(|awaited| Timestamp(awaited.until)))
 }
 
 pub(crate) async fn fill_in_causes(pool: &Pool, listed: &mut [Problem]) -> Result<(), OperationError> {
@@ -129,6 +140,7 @@ pub fn as_concerns(listed: &[Problem]) -> Vec<Concern> {
             subject: problem.delivery_key.clone().unwrap_or_else(|| "an expected file".to_owned()),
             why: problem.why.clone(),
             answer: None,
+            created_at: problem.created_at,
         };
         let kind = check_of(problem.state);
         kind.into_iter().chain(problem.late.then_some("deadline_missed")).map(concern).collect::<Vec<_>>()

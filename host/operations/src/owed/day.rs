@@ -167,6 +167,8 @@ impl PlannedFile<'_> {
             destination_name: self.plan.destination_name.clone(),
             due_at: Timestamp(self.due_at),
             state: self.state,
+            awaits_approval: false,
+            created_at: None,
             delivery_key: None,
             job: None,
             problem: None,
@@ -186,10 +188,13 @@ impl PlannedFile<'_> {
 async fn fill_in_causes(pool: &Pool, tenant: Uuid, files: &mut [DueFile]) -> Result<(), OperationError> {
     let asked: Vec<_> =
         files.iter().filter(|file| needs_cause(file.state, file.why.as_deref())).filter_map(|file| file.job).collect();
-    let causes = causes_of(pool, tenant, &asked).await?;
+    let summaries = if asked.is_empty() { Vec::new() } else { jobs::list_by_id(pool, tenant, &asked).await? };
     for file in files {
+        let summary = summaries.iter().find(|job| Some(job.job) == file.job);
+        file.awaits_approval = summary.is_some_and(|job| job.awaits_approval);
+        file.rows = file.rows.or(summary.and_then(|job| job.rows));
         file.why = owed_rows(pool, file.state, file.job).await?.or(file.why.take());
-        file.why = best_cause(file.state, file.why.take(), file.job.and_then(|job| causes.get(&job)));
+        file.why = best_cause(file.state, file.why.take(), summary.and_then(|job| job.reason.as_ref()));
     }
     Ok(())
 }

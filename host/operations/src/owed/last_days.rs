@@ -26,6 +26,32 @@ pub struct LastDays {
     pub last_delivered_at: Option<Timestamp>,
     /// When the next file is due, by a queued job, a schedule or what is expected.
     pub next_due_at: Option<Timestamp>,
+    /// Present if the answer is about one destination.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub punctuality: Option<Punctuality>,
+}
+
+/// How many files of these days were on time.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Punctuality {
+    /// The files that were due. Those that were canceled, were empty, can still be on time or may have arrived do not count.
+    pub files: u32,
+    /// Those that arrived by their deadline, or without one on the day on which they were due.
+    pub on_time: u32,
+}
+
+impl Punctuality {
+    /// It is rounded down, so that 100 means every file. `None` if no file counts.
+    pub fn percent(self) -> Option<u64> {
+        (u64::from(self.on_time) * 100).checked_div(self.files.into())
+    }
+
+    fn add(&mut self, state: FileState, files: u32, on_time: u32) {
+        use FileState::{Canceled, NothingToSend, Planned, Sending, Unknown, Waiting};
+        if ![Canceled, NothingToSend, Planned, Sending, Unknown, Waiting].contains(&state) {
+            (self.files, self.on_time) = (self.files + files, self.on_time + on_time);
+        }
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -33,6 +59,9 @@ pub struct DaySummary {
     pub date: String,
     pub verdict: Verdict,
     pub headline: String,
+    /// How many files are in each state.
+    #[serde(default)]
+    pub counts: BTreeMap<FileState, u32>,
 }
 
 pub async fn read(
@@ -47,16 +76,19 @@ pub async fn read(
     let bounds: Vec<_> = spans.iter().map(|span| span.start).chain(spans.last().map(|span| span.end)).collect();
 
     let mut counts: HashMap<(Uuid, i32), BTreeMap<FileState, u32>> = HashMap::new();
-    let mut add = |destination, day, state, count| {
+    let mut punctuality = Punctuality::default();
+    let mut add = |destination, day, state, count, on_time| {
+        punctuality.add(state, count, on_time);
         *counts.entry((destination, day)).or_default().entry(state).or_default() += count;
     };
     for one in days::counts_by_day(pool, tenant, destinations, &bounds).await? {
-        add(one.destination, one.day, one.state, u32::try_from(one.count).unwrap_or(u32::MAX));
+        let [count, on_time] = [one.count, one.on_time].map(|count| u32::try_from(count).unwrap_or(u32::MAX));
+        add(one.destination, one.day, one.state, count, on_time);
     }
     let plans = days::plans(pool, tenant, Some(destinations)).await?;
     for (span, day) in spans.iter().zip(0..) {
         for file in planned(&plans, span, now).0 {
-            add(file.plan.destination, day, file.state, 1);
+            add(file.plan.destination, day, file.state, 1, 0);
         }
     }
 
@@ -67,6 +99,7 @@ pub async fn read(
                 date: date.clone(),
                 verdict: Tally(&counts).verdict(),
                 headline: Tally(&counts).headline(false),
+                counts,
             }
         };
         let own = plans.iter().filter(|plan| plan.destination == found.destination);
@@ -77,6 +110,7 @@ pub async fn read(
             last_job: found.last_job,
             last_delivered_at: found.last_at,
             next_due_at: coming.chain(found.next_at).min(),
+            punctuality: (destinations.len() == 1).then_some(punctuality),
         }
     };
     Ok(days::last_and_next(pool, tenant, destinations).await?.into_iter().map(of_destination).collect())

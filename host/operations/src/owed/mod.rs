@@ -3,6 +3,7 @@
 pub mod attention;
 pub mod day;
 pub mod dismiss;
+pub mod inbox;
 pub mod last_days;
 pub mod states;
 pub mod watcher;

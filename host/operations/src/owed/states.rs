@@ -1,13 +1,15 @@
-//! The states of a file, in words.
+//! The states of a file, each with the one word and the one colour that it has wherever people see it.
 
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
+use waybill_rules::job::status::Status;
 use waybill_rules::zone::Zone;
 pub use waybill_store::owed::problems::FileState;
 
+use crate::jobs::JobSummary;
 use crate::words::counted;
 
 /// The states of a file that should be at the partner, and is not known to be there and in order.
@@ -24,27 +26,94 @@ pub const WENT_WRONG: [FileState; 9] = [
 ];
 const TO_COME: [FileState; 4] = [FileState::RowsToFollow, FileState::Sending, FileState::Waiting, FileState::Planned];
 
-pub const fn label(state: FileState) -> &'static str {
-    match state {
-        FileState::Contradicted => "Disputed",
-        FileState::RowsRefused => "Rows refused",
-        FileState::RowsOwed => "Rows owed",
-        FileState::RowsToFollow => "Rows to follow",
-        FileState::RowsSettled => "Rows settled",
-        FileState::Unknown => "Outcome unknown",
-        FileState::Failed => "Failed",
-        FileState::Rejected => "Rejected",
-        FileState::Missing => "No job",
-        FileState::Overdue => "Overdue",
-        FileState::Replacing => "Being replaced",
-        FileState::Sending => "Sending",
-        FileState::Waiting => "Waiting",
-        FileState::Planned => "Planned",
-        FileState::Delivered => "Delivered",
-        FileState::NothingToSend => "Nothing to send",
-        FileState::Dismissed => "Dismissed",
-        FileState::Canceled => "Canceled",
+/// The colour of a state, which only repeats its word. The most alarming is the least.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Tone {
+    /// The partner lacks something, or cannot be served.
+    Bad,
+    /// Something waits for a person, or is in doubt.
+    Warn,
+    Busy,
+    Good,
+    Idle,
+}
+
+/// A state as people see it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Badge {
+    pub word: &'static str,
+    pub tone: Tone,
+}
+
+impl Badge {
+    pub const NEEDS_APPROVAL: Self = Self { word: "Needs approval", tone: Tone::Warn };
+
+    pub const fn of(state: FileState) -> Self {
+        let (word, tone) = match state {
+            FileState::Contradicted => ("Disputed", Tone::Bad),
+            FileState::Failed => ("Failed", Tone::Bad),
+            FileState::Rejected => ("Rejected", Tone::Bad),
+            FileState::Missing => ("No job", Tone::Bad),
+            FileState::Overdue => ("Overdue", Tone::Bad),
+            FileState::RowsRefused => ("Rows refused", Tone::Warn),
+            FileState::RowsOwed => ("Rows owed", Tone::Warn),
+            FileState::Unknown => ("Outcome unknown", Tone::Warn),
+            FileState::Replacing => ("Being retried", Tone::Warn),
+            FileState::Sending => ("Sending", Tone::Busy),
+            FileState::Waiting => ("Waiting", Tone::Busy),
+            FileState::RowsToFollow => ("Rows to follow", Tone::Busy),
+            FileState::Delivered => ("Delivered", Tone::Good),
+            FileState::Planned => ("Planned", Tone::Idle),
+            FileState::RowsSettled => ("Rows settled", Tone::Idle),
+            FileState::NothingToSend => ("Nothing to send", Tone::Idle),
+            FileState::Dismissed => ("Given up", Tone::Idle),
+            FileState::Canceled => ("Canceled", Tone::Idle),
+        };
+        Self { word, tone }
     }
+
+    /// A file that waits is called after what it waits for, if that is an approval.
+    pub const fn of_file(state: FileState, awaits_approval: bool) -> Self {
+        if awaits_approval && matches!(state, FileState::Waiting) { Self::NEEDS_APPROVAL } else { Self::of(state) }
+    }
+
+    /// The state of the job's delivery, unless another job has taken its place.
+    pub fn of_job(job: &JobSummary) -> Self {
+        match job.file_state {
+            Some(state) => Self::of_file(state, job.awaits_approval),
+            None if job.awaits_approval => Self::NEEDS_APPROVAL,
+            None if job.status == Status::Failed.as_str() => Self { word: "Replaced", tone: Tone::Idle },
+            None => Self::of_status(&job.status).unwrap_or(Self::of(FileState::Waiting)),
+        }
+    }
+
+    /// What a job's own state, such as `Completed` or `Failed/NotDelivered`, says without the rest of its delivery.
+    pub fn of_status(state: &str) -> Option<Self> {
+        let name = state.split_once('/').map_or(state, |(name, _)| name);
+        Some(Self::of(match Status::ALL.iter().find(|status| status.as_str() == name)? {
+            Status::Queued => FileState::Waiting,
+            Status::Running | Status::Delivering => FileState::Sending,
+            Status::Completed => FileState::Delivered,
+            Status::OutcomeUnknown => FileState::Unknown,
+            Status::Failed => FileState::Failed,
+            Status::Rejected => FileState::Rejected,
+            Status::Canceled | Status::Stopped => FileState::Canceled,
+        }))
+    }
+}
+
+pub const fn label(state: FileState) -> &'static str {
+    Badge::of(state).word
+}
+
+/// A day has the colour of its worst file.
+pub fn tone_of_day(counts: &BTreeMap<FileState, u32>) -> Tone {
+    let tone = |state: &FileState| match state {
+        FileState::Planned => Tone::Busy,
+        FileState::RowsSettled | FileState::NothingToSend => Tone::Good,
+        other => Badge::of(*other).tone,
+    };
+    counts.keys().map(tone).min().unwrap_or(Tone::Idle)
 }
 
 /// What can be said of a file whose job says nothing more.
@@ -120,15 +189,20 @@ impl Tally<'_> {
             _ if all == delivered => return format!("All {all} files are delivered."),
             _ => {}
         }
+        let [unknown, refused, owing] =
+            [FileState::Unknown, FileState::RowsRefused, FileState::RowsOwed].map(|state| self.count(&[state]));
         let at_least = if more_to_come { "at least " } else { "" };
         let parts = [
-            (wrong, "", "went wrong".to_owned()),
+            (wrong - unknown - refused - owing, "", "went wrong".to_owned()),
+            (unknown, "", "may have arrived".to_owned()),
+            (refused, "", "had rows refused".to_owned()),
+            (owing, "", "left rows owed".to_owned()),
             (delivered, "", format!("{} delivered", be(delivered))),
             (to_come, at_least, format!("{} still to come", be(to_come))),
             (self.count(&[FileState::RowsToFollow]), "", "left rows for a later file".to_owned()),
             (self.count(&[FileState::RowsSettled]), "", "had rows that were settled later".to_owned()),
             (self.count(&[FileState::NothingToSend]), "", "had nothing to send".to_owned()),
-            (self.count(&[FileState::Dismissed]), "", format!("{} dismissed", be(self.count(&[FileState::Dismissed])))),
+            (self.count(&[FileState::Dismissed]), "", format!("{} given up", be(self.count(&[FileState::Dismissed])))),
             (self.count(&[FileState::Canceled]), "", format!("{} canceled", be(self.count(&[FileState::Canceled])))),
         ];
         let mut said: Vec<String> = Vec::new();
@@ -155,9 +229,9 @@ mod tests {
             (
                 vec![(Failed, 1), (Unknown, 1), (Delivered, 5), (Canceled, 1)],
                 Verdict::WentWrong,
-                "2 files went wrong, 5 are delivered and 1 is canceled.",
+                "1 file went wrong, 1 may have arrived, 5 are delivered and 1 is canceled.",
             ),
-            (vec![(Dismissed, 1)], Verdict::NothingSent, "1 file is dismissed."),
+            (vec![(Dismissed, 1)], Verdict::NothingSent, "1 file is given up."),
         ] {
             let counts = counts.into_iter().collect();
             assert_eq!((Tally(&counts).verdict(), Tally(&counts).headline(false).as_str()), (verdict, headline));

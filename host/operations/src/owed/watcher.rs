@@ -21,7 +21,7 @@ use crate::standing::Standings;
 const MOST_PROBLEMS: u16 = 500;
 /// An incident that keeps growing is announced after this many quiet times, and so is a finding that lasts that long.
 const LONGEST_WAIT: u32 = 4;
-const NOT_AGAIN: &str = "Do not send the file again: only the refused rows need to be corrected and sent.";
+const NOT_AGAIN: &str = "Do not send the file again: they may have processed some of its rows.";
 
 #[derive(Clone)]
 pub struct Watcher {

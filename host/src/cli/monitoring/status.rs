@@ -5,25 +5,25 @@ use uuid::Uuid;
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::installation::ListTenants;
 use waybill_api::requests::owed::{ShowAttention, ShowDay, ShowLastDays};
-use waybill_operations::owed::attention::{Attention, CONCERNS};
+use waybill_operations::owed::attention::Attention;
 use waybill_operations::owed::day::Day;
+use waybill_operations::owed::inbox::{self, About, Item};
 use waybill_operations::owed::last_days::LastDays;
-use waybill_operations::owed::states::{FileState, Verdict, label};
-use waybill_operations::words::{bounded, sentence};
+use waybill_operations::owed::states::{Badge, FileState, Verdict};
+use waybill_operations::titles;
 use waybill_rules::job::status::Role;
 use waybill_rules::zone::Zone;
 use waybill_store::Timestamp;
 use waybill_store::owed::days::DueFile;
-use waybill_store::owed::problems::Problem;
 
 use crate::cli::arguments::{Tenant, TimeZone};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output, table};
 
-/// The text lists this many problems. `--json` has more.
-const MOST_PROBLEMS: usize = 20;
+/// The text lists this many things that need a person. `--json` has more.
+const MOST_ITEMS: usize = 30;
 
-/// Show how today went: each file that was or will be due, and what needs a person.
+/// Show what needs a person, and each file that was or will be due today.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  waybill status\n  waybill status yesterday --destination acme --time-zone Europe/Berlin\n\n\
@@ -107,7 +107,8 @@ impl Status {
 
 impl Report {
     fn in_words(&self, zone: &Zone, names_tenants: bool) -> String {
-        let mut paragraphs = Vec::new();
+        let now = waybill_telemetry::wall_clock();
+        let mut paragraphs = vec![needs_in_words(&inbox::items(&self.attention, zone, now), names_tenants)];
         for DayOfTenant { tenant_name, day, .. } in &self.days {
             let tenant = if names_tenants { format!("{tenant_name}, ") } else { String::new() };
             paragraphs.push(format!("{tenant}{} ({}): {}", day.date_in_words(), day.time_zone, day.headline));
@@ -115,50 +116,23 @@ impl Report {
                 "The database was restored, so files may have been delivered that are not shown as such. See `waybill database show`.".to_owned()
             }));
             if !day.files.is_empty() {
-                let rows = day.files.iter().map(|file| row(file, &day.date, zone));
+                let rows = day.files.iter().map(|file| row(file, &day.date, zone, Timestamp(now)));
                 let more =
                     if day.next.is_some() { "\nThere are more. Raise --limit, or choose a --destination." } else { "" };
-                paragraphs.push(table(["due", "partner", "file", "state"], rows).to_string() + more);
+                paragraphs.push(table(["due", "delivery", "file", "state"], rows).to_string() + more);
             }
         }
         paragraphs.extend(self.last_days.as_ref().map(|last| strip(last, zone)));
-        let tenant_of = |tenant| {
-            self.days.iter().find(|one| names_tenants && one.tenant == tenant).map(|one| one.tenant_name.as_str())
-        };
-        let needs = &self.attention;
-        let mut lines = vec![if needs.is_empty() { "Nothing needs a person." } else { "Needs a person:" }.to_owned()];
-        lines.extend(
-            needs.stopped.then(|| {
-                "  Nothing is delivered, because no worker or no upkeep runs. Start `waybill serve`.".to_owned()
-            }),
-        );
-        lines.extend(needs.problems.iter().take(MOST_PROBLEMS).map(|one| problem(one, tenant_of(one.tenant))));
-        if needs.problems.len() > MOST_PROBLEMS {
-            lines.push("  There are more files. Choose a --destination, or add --json.".to_owned());
-        }
-        lines.extend(needs.concerns.iter().map(|one| {
-            let (_, name, meaning) = CONCERNS.into_iter().find(|(kind, ..)| *kind == one.kind).unwrap_or_default();
-            let at = if one.subject == one.destination_name {
-                String::new()
-            } else {
-                format!(" for {}", one.destination_name)
-            };
-            format!("  {name}: {}{at}. {}", one.subject, one.why.as_deref().map_or(meaning.to_owned(), sentence))
-        }));
-        lines.extend(needs.findings.iter().map(|one| format!("  {}: {}", one.check, bounded(&one.finding, 300))));
-        if !needs.concerns.is_empty() || !needs.findings.is_empty() {
-            lines.push("  `waybill doctor` says what to do.".to_owned());
-        }
-        paragraphs.push(lines.join("\n"));
         paragraphs.join("\n\n")
     }
 }
 
-fn row(file: &DueFile, date: &str, zone: &Zone) -> [String; 4] {
+fn row(file: &DueFile, date: &str, zone: &Zone, Timestamp(now): Timestamp) -> [String; 4] {
     let clock = |at: Timestamp| {
         let local = zone.at(at.0);
         local.strftime(if local.date().to_string() == date { "%R" } else { "%-d %b %R" }).to_string()
     };
+    let word = Badge::of_file(file.state, file.awaits_approval).word;
     let state = match (file.state, file.delivered_at, &file.why) {
         (FileState::Delivered, Some(at), _) => {
             format!(
@@ -168,29 +142,42 @@ fn row(file: &DueFile, date: &str, zone: &Zone) -> [String; 4] {
                 file.standing.as_ref().map(|standing| format!(", {}", standing.summary)).unwrap_or_default()
             )
         }
-        (FileState::Planned, ..) | (_, _, None) => label(file.state).to_owned(),
+        (FileState::Planned, ..) | (_, _, None) => word.to_owned(),
         (FileState::Missing | FileState::Dismissed, _, Some(why)) => why.clone(),
-        (state, _, Some(why)) => format!("{}. {why}", label(state)),
+        (_, _, Some(why)) => format!("{word}. {why}"),
     };
-    let name = file.label().or(file.delivery_key.clone()).unwrap_or_default();
-    [clock(file.due_at), file.destination_name.clone(), name, state]
+    let title = file.delivery_key.as_ref().map_or(file.destination_name.clone(), |key| {
+        titles::title(&file.destination_name, key, file.created_at.unwrap_or(file.due_at).0, zone, now)
+    });
+    [clock(file.due_at), title, file.label().unwrap_or_default(), state]
 }
 
-fn problem(one: &Problem, tenant: Option<&str>) -> String {
-    let name = one.file.as_deref().or(one.delivery_key.as_deref()).unwrap_or("an expected file");
-    let tenant = tenant.map(|_| format!(" --tenant {}", one.tenant)).unwrap_or_default();
-    let command = match one.job {
-        Some(job) => format!("waybill job explain {job}"),
-        None => format!(
+fn needs_in_words(items: &[Item<'_>], names_tenants: bool) -> String {
+    let mut lines = vec![if items.is_empty() { "Nothing needs a person." } else { "Needs a person:" }.to_owned()];
+    for item in items.iter().take(MOST_ITEMS) {
+        lines.push(format!("  {}: {}. {}", item.badge.word, item.title, item.why).trim_end().to_owned());
+        lines.push(format!("    {}", next_command(item.about, names_tenants)));
+    }
+    if items.len() > MOST_ITEMS {
+        lines.push("  There is more. Choose a --destination, or add --json.".to_owned());
+    }
+    lines.join("\n")
+}
+
+fn next_command(about: About<'_>, names_tenants: bool) -> String {
+    let tenant = about.place().filter(|_| names_tenants).map(|(id, _)| format!(" --tenant {id}")).unwrap_or_default();
+    match (about.job(), about) {
+        (Some(job), _) => format!("waybill job explain {job}"),
+        (None, About::Hosts) => "waybill serve".to_owned(),
+        (None, About::File(missing)) => format!(
             "To send it late: waybill job create{tenant} --destination {} --deadline '{}' --as YOU\n    \
-             If it will not come: waybill job dismiss {}{tenant} --reason WHY --as YOU",
-            one.destination,
-            one.due_at.unwrap_or(one.since),
-            one.id
+             If it will not come: waybill job give-up {}{tenant} --reason WHY --as YOU",
+            missing.destination,
+            missing.due_at.unwrap_or(missing.since),
+            missing.id
         ),
-    };
-    let why = one.why.as_deref().unwrap_or_default();
-    format!("  {}: {name} for {}. {why}\n    {command}", label(one.state), one.destination_name)
+        (None, About::Concern(_) | About::Check(_)) => "waybill doctor".to_owned(),
+    }
 }
 
 fn strip(last: &LastDays, zone: &Zone) -> String {
@@ -202,8 +189,10 @@ fn strip(last: &LastDays, zone: &Zone) -> String {
     };
     let time =
         |at: Option<Timestamp>| at.map_or("none".to_owned(), |at| zone.at(at.0).strftime("%A %-d %B, %R").to_string());
+    let punctual = last.punctuality.filter(|all| all.files > 0);
+    let on_time = punctual.map(|all| format!("\nOn time:        {} of {}", all.on_time, all.files)).unwrap_or_default();
     format!(
-        "Last 30 days:   {}  (+ delivered, X went wrong, ~ unfinished, . nothing sent)\nLast delivery:  {}\nNext due:       {}",
+        "Last 30 days:   {}  (+ delivered, X went wrong, ~ unfinished, . nothing sent){on_time}\nLast delivery:  {}\nNext due:       {}",
         last.days.iter().map(|day| mark(day.verdict)).collect::<String>(),
         time(last.last_delivered_at),
         time(last.next_due_at)

@@ -7,6 +7,8 @@ use waybill_rules::policy::{ClaimObstacles, Conditions};
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
+use crate::database::timestamp::Timestamp;
+use crate::owed::problems::FileState;
 
 /// A job's destination, and what else can make the job wait.
 #[derive(Debug)]
@@ -16,6 +18,11 @@ pub struct Circumstances {
     /// This and `obstacles` are read only for a queued job.
     pub conditions: Option<Json<Conditions>>,
     pub obstacles: Option<Json<ClaimObstacles>>,
+    /// How its delivery stands, if this job is the one that shows that and its own state does not tell.
+    pub file_state: Option<FileState>,
+    pub rows: Option<i64>,
+    /// When the job that it replaces was created.
+    pub original_created_at: Option<Timestamp>,
 }
 
 /// Reads the circumstances of jobs that the caller has looked up in their tenant.
@@ -25,7 +32,16 @@ pub async fn circumstances_of(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Circumst
         r#"-- store::circumstances_of
            SELECT job.id AS job, destination.name AS destination_name,
                   CASE WHEN job.status = 'Queued' THEN job_conditions(job) END AS "conditions: Json<Conditions>",
-                  CASE WHEN job.status = 'Queued' THEN claim_obstacles(job) END AS "obstacles: Json<ClaimObstacles>"
+                  CASE WHEN job.status = 'Queued' THEN claim_obstacles(job) END AS "obstacles: Json<ClaimObstacles>",
+                  -- As in files_due, the test spares most jobs the whole rule.
+                  CASE WHEN job.status NOT IN ('Completed', 'Queued')
+                            OR (SELECT true FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key LIMIT 1)
+                            OR (SELECT true FROM row_batches WHERE job_id = job.id AND has_debts LIMIT 1)
+                       THEN (SELECT now.state FROM delivery_state(job.tenant_id, job.delivery_key) AS now
+                             WHERE now.job = job.id OR now.job IN (SELECT id FROM export_jobs WHERE member_of = job.id))
+                  END AS "file_state?: FileState",
+                  job.row_count AS "rows?",
+                  (SELECT created_at FROM export_jobs WHERE id = job.replaces_job_id) AS "original_created_at?: Timestamp"
            FROM export_jobs AS job JOIN destinations AS destination ON destination.id = job.destination_id
            WHERE job.id = ANY ($1)"#,
         jobs

@@ -26,6 +26,12 @@ pub struct DueFile {
     /// The time of its scheduled run, or else its deadline, or else the time from which it could start.
     pub due_at: Timestamp,
     pub state: FileState,
+    /// It waits until a person approves it.
+    #[serde(default)]
+    pub awaits_approval: bool,
+    /// When its first job was created.
+    #[serde(default)]
+    pub created_at: Option<Timestamp>,
     /// Null while it has no job.
     pub delivery_key: Option<String>,
     /// The job that shows how the delivery stands.
@@ -96,6 +102,8 @@ pub struct DayCount {
     pub day: i32,
     pub state: FileState,
     pub count: i64,
+    /// How many of them arrived by their deadline, or without one on their day. Counted only if one destination was asked for.
+    pub on_time: i64,
 }
 
 /// Counts the files of each day. `bounds` has the start of each day, and then the end of the last.
@@ -108,8 +116,12 @@ pub async fn counts_by_day(
     let query = sqlx::query_as!(
         DayCount,
         r#"-- store::counts_by_day
-           SELECT destination AS "destination!", width_bucket(due_at, $3::timestamptz[]) - 1 AS "day!", state AS "state!: _", count(*) AS "count!"
-           FROM files_due($1, $2, ($3::timestamptz[])[1], $3[cardinality($3)]) GROUP BY 1, 2, 3"#,
+           SELECT destination AS "destination!", width_bucket(due_at, $3::timestamptz[]) - 1 AS "day!", state AS "state!: _", count(*) AS "count!",
+                  count(*) FILTER (WHERE cardinality($2::uuid[]) = 1 AND (
+                      SELECT coalesce(publish_intended_at <= (SELECT deadline FROM deliveries WHERE tenant_id = $1 AND delivery_key = due.key),
+                                      width_bucket(publish_intended_at, $3) <= width_bucket(due.due_at, $3))
+                      FROM export_jobs WHERE id = due.job AND status = 'Completed')) AS "on_time!"
+           FROM files_due($1, $2, ($3::timestamptz[])[1], $3[cardinality($3)]) AS due GROUP BY 1, 2, 3"#,
         tenant,
         destinations,
         bounds

@@ -10,6 +10,7 @@ SELECT jsonb_build_object(
             'id', id, 'tenant', tenant_id, 'destination', destination_id,
             'destination_name', (SELECT name FROM destinations WHERE id = destination_id),
             'delivery_key', delivery_key, 'job', job_id, 'file', file, 'state', state, 'late', is_late, 'due_at', due_at, 'since', opened_at,
+            'created_at', (SELECT created_at FROM export_jobs WHERE id = (SELECT coalesce(replaces_job_id, id) FROM export_jobs WHERE id = ranked.job_id)),
             'why', (SELECT why FROM problems WHERE id = ranked.id AND is_announced))
         FROM (SELECT *, row_number() OVER (PARTITION BY state ORDER BY opened_at DESC) AS place FROM open) AS ranked
         WHERE place <= $3

@@ -69,6 +69,12 @@ pub struct Problem {
     /// When an expected file was due.
     pub due_at: Option<Timestamp>,
     pub since: Timestamp,
+    /// When its first job was created.
+    #[serde(default)]
+    pub created_at: Option<Timestamp>,
+    /// If the outcome is unknown: the end of the agreed period in which the partner's answer can still settle it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub awaited_until: Option<Timestamp>,
     /// The cause, in a sentence.
     pub why: Option<String>,
 }

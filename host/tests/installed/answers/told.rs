@@ -29,7 +29,7 @@ async fn a_partly_accepted_file_is_never_sent_again_and_its_reasons_are_content(
     for command in ["job show pay", "job receipt pay", "job list", "job answers pay"] {
         as_reader(command).says(0, &["1 of 3 accepted"]).omits(&["closed", "accepted it"]);
     }
-    acme.explain("pay").says(0, &["We count 1 of 3 accepted", "--refused"]).omits(&["job resend", "job create"]);
+    acme.explain("pay").says(0, &["We count 1 of 3 accepted", "job retry"]).omits(&["job resend", "job create"]);
     acme.run("waybill doctor").says(4, &["rows_refused", "1 of 3 accepted"]);
     acme.until("psql $DB -Atc 'SELECT why FROM problems'", "Do not send the file again").await?;
     reader.get("/v1/events?cursor=start").is(200, &["job.answered", r#""summary":"1 of 3 accepted""#]);
@@ -38,7 +38,7 @@ async fn a_partly_accepted_file_is_never_sent_again_and_its_reasons_are_content(
         "job replace pay --reason again".to_owned(),
         "row release --job pay --reason again".to_owned(),
     ] {
-        acme.run(&format!("waybill {repetition}")).says(4, &["PartlyAccepted", "--refused"]);
+        acme.run(&format!("waybill {repetition}")).says(4, &["PartlyAccepted", "job retry"]);
     }
 
     as_reader("row find 2").says(0, &["The partner refused it (rejected)"]).omits(&["closed"]);
@@ -51,12 +51,12 @@ async fn a_partly_accepted_file_is_never_sent_again_and_its_reasons_are_content(
     acme.run("waybill audit").says(0, &["job.refused_rows", "row.find"]).omits(&["closed"]);
 
     acme.run("waybill row release --job pay --refused --dry-run").says(0, &["would release 2 rows"]);
-    admin.get("/jobs/pay").is(200, &["Release the refused rows"]);
+    admin.get("/jobs/pay").is(200, &["Retry the refused rows"]);
     let form = format!("known={}&reason=mended", json!({ "destination": "acme", "job": "pay", "refused": true }));
     admin.send("POST", "/actions/row.release", &form, &[&new_key()]).is(200, &["Released 2 rows"]);
     acme.run("waybill row release --job pay --refused --reason twice").says(4, &["released before"]);
     acme.run("waybill job explain pay").says(0, &["has released 2", "Wait for the next file"]);
-    acme.run("waybill status").says(0, &["Rows to follow"]);
+    assert_eq!(crate::rows::state(&acme, "pay"), "rows_to_follow");
     acme.run("waybill job resend pay --name copy.csv --reason asked").says(4, &["accepted rows twice"]);
     acme.ok("waybill job resend pay --name copy.csv --reason asked --anyway");
     Ok(())
@@ -75,7 +75,7 @@ async fn a_set_shows_the_sum_of_its_files_and_a_person_ties_or_dismisses_what_fi
     acme.run("waybill doctor").says(4, &["answer_needs_person", &id]);
     acme.admin.get("/").is(200, &[&format!("/answers/{id}")]);
     acme.admin.get(&format!("/answers/{id}")).is(200, &["Tie to a job", "the name of our file"]);
-    acme.admin.get("/partners/acme").is(200, &["out/*.csv", "Fetch now", "out/1.csv"]);
+    acme.admin.get("/partners/acme?tab=answers").is(200, &["out/*.csv", "Fetch now", "out/1.csv"]);
     acme.run("waybill destination show acme").says(0, &["out/*.csv", "Last fetched"]);
 
     let items =

@@ -201,7 +201,7 @@ async fn hosts_with_one_role_each_need_only_its_logins_and_share_a_trace() -> an
     api.post("/v1/destinations/acme/checks", &json!({})).is(200, &["Agrees"]);
     api.post("/v1/destinations/acme/samples", &json!({ "rows": 1 })).is(200, &[r#""rows":[["1","Ann"]]"#]);
     api.post("/v1/destinations/acme/previews", &json!({})).is(200, &[r#""lines":["id,name","1,Ann""#]);
-    api.get("/partners/acme").is(200, &["Their host key", "FROM (VALUES"]);
+    api.get("/partners/acme?tab=setup").is(200, &["Their host key", "FROM (VALUES"]);
     api.get("/v1/partners/nobody").is(404, &["no bundle"]);
     api.post("/v1/destinations/acme/pause", &json!({ "reason": "night" })).is(200, &[]);
     let headers = [&new_key(), &format!("traceparent: 00-{TRACE}-b7ad6b7169203331-01"), "X-Request-Id: order-7"];

@@ -48,7 +48,7 @@ async fn a_resend_has_the_same_bytes_and_number_and_overwrites_nothing() -> anyh
     acme.ok("waybill partner enable acme --reason now");
     acme.becomes(&again, "Completed").await?;
     let said = acme.explain(&too_early).says(0, &["a/resend-2, which was delivered"]).said;
-    assert!(!said.contains("job resend") && !said.contains("job replace"), "{said}");
+    assert!(!said.contains("job resend") && !said.contains("job retry"), "{said}");
     let said = acme.run("waybill status").said;
     assert!(said.contains("resend of a.csv") && !said.contains("Failed"), "{said}");
     acme.run("waybill job resend a --name ../up.csv --reason lost").says(2, &["cannot be used"]);
@@ -148,6 +148,7 @@ async fn the_same_content_under_a_new_key_waits_and_names_the_earlier_delivery()
     let [rows, file] = ["rows-again", "file-again --file invoice.edi"].map(|key| acme.create(key));
     acme.tells(&rows, &format!("same content as the delivery rows (job {first})")).await?;
     acme.tells(&file, "same content as the delivery file ").await?;
+    acme.run("waybill job explain file-again").says(0, &["Give it up, unless", "waybill job give-up"]);
     acme.ok(&format!("waybill job cancel {file}"));
     add_row(&acme);
     acme.delivered("other").await?;

@@ -34,11 +34,11 @@ async fn an_expected_file_is_overdue_without_a_job_and_until_its_late_job_has_de
     acme.becomes(&acme.create("earlier --deadline 2020-01-01T00:00Z"), "Completed").await?;
     acme.ok("waybill destination disable acme --reason test");
     let late = acme.create("late");
-    acme.until("waybill status", "Overdue: late for acme").await?;
+    acme.until("waybill status", "Overdue: acme, late").await?;
     assert!(!acme.run("waybill doctor").says(4, &["PROBLEM deadline_missed"]).said.contains("missing_file"));
     acme.ok("waybill destination enable acme --reason test");
     acme.becomes(&late, "Completed").await?;
-    acme.run(&format!("waybill status {date} --destination acme")).says(4, &[", late", "Last 30 days:   ....."]);
+    acme.run(&format!("waybill status {date} --destination acme")).says(4, &[", late", "On time:        ", "Last 30 days:   ....."]);
     let files = files_on(&acme, &date);
     assert!(files.iter().all(|file| ["delivered", "canceled"].contains(&file["state"].as_str().unwrap())), "{files:?}");
     assert_eq!(files_on(&acme, &due.date().next_day().unwrap().to_string()).len(), 1);
@@ -65,7 +65,7 @@ async fn a_job_in_time_is_the_expected_file_and_one_that_never_comes_can_be_dism
     daily_at_once(&acme).await?;
     let status = acme.until("waybill status", "If it will not come: ").await?.stdout;
     let command = status.lines().find_map(|line| line.trim().strip_prefix("If it will not come: ")).unwrap();
-    acme.run(&command.replace("WHY", "holiday").replace("YOU", "rosa")).says(0, &["dismissed 1 of 1"]);
+    acme.run(&command.replace("WHY", "holiday").replace("YOU", "rosa")).says(0, &["no longer needs a person"]);
     assert!(!acme.run("waybill doctor").said.contains("acme"));
     Ok(())
 }

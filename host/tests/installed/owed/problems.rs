@@ -39,13 +39,13 @@ async fn a_file_that_failed_was_rejected_or_refused_needs_a_person_until_it_is_d
     api_host.until("waybill doctor", "acme: rejected").await?.says(4, &["PROBLEM undelivered", "acme: failed (job"]);
     are_open(&api_host, &["failed", "refused", "rejected"]);
     // The watcher puts the cause into words in its next round.
-    let disputed = "Disputed: refused.csv for acme. The partner refused this file";
+    let disputed = "Disputed: acme, refused. The partner refused this file";
     api_host.until("waybill status", disputed).await?.says(4, &[]);
     api_host.admin.get("/v1/concerns").is(200, &["undelivered", "contradiction"]);
     receiver.logs("refused.csv").await?;
 
     // A dismissal covers what was known. A replacement that fails too needs a person again.
-    api_host.run("waybill job explain failed").says(0, &["waybill job dismiss"]);
+    api_host.run("waybill job explain failed").says(0, &["waybill job give-up"]);
     api_host.run("waybill job dismiss failed --reason 'sent by post'").says(0, &["dismissed 1 of 1"]);
     api_host.run("waybill job explain failed").says(0, &["rosa dismissed it: sent by post"]);
     are_open(&api_host, &["refused", "rejected"]);
@@ -93,7 +93,7 @@ async fn an_acknowledged_finding_is_quiet_for_its_time_and_hides_no_other() -> a
     api_host.admin.get("/metrics").is(200, &[r#"{check="database_settings"} 0"#]);
 
     acknowledge("disk --for 1h").says(4, &["nothing was acknowledged"]);
-    acknowledge("undelivered --for 1h").says(4, &["waybill job dismiss"]);
+    acknowledge("undelivered --for 1h").says(4, &["waybill job give-up"]);
     acknowledge("mistyped --for 1h").says(3, &[]);
     acknowledge("database_settings --for 2years").says(2, &["at most a year"]);
     acknowledge("database_settings --withdraw --matching fsync").says(0, &[]);

@@ -21,7 +21,7 @@ async fn previews_and_explanations_say_which_rows_leave_and_which_arrived_twice(
     add(&acme, 5);
     acme.server.once(When::Before, Action::Link, Fault::CutThen(Gate::default()));
     acme.becomes(&acme.create("b"), "OutcomeUnknown").await?;
-    acme.explain("b").says(0, &["took 2 rows, and withheld 2"]);
+    acme.explain("b").says(0, &["took 2 rows; 2 more went into earlier files"]);
     acme.ok(&format!("waybill job reconcile b --outcome not-delivered {DECIDED}"));
     acme.run("waybill job explain b").says(0, &["Its rows go into the next file"]);
     sql(&acme, "INSERT INTO source.payments VALUES (0), (4)");
@@ -65,7 +65,7 @@ async fn a_purge_forgets_only_settled_rows_and_a_restore_names_the_record_that_w
     host.stop();
     acme.ok("waybill database restored --reason snapshot");
     acme.run(purge).says(4, &["nothing is purged"]);
-    let waits = ["waybill row confirm acme --reason", "waybill row skip"];
+    let waits = ["waybill partner resume acme --rows-complete --reason", "waybill row skip"];
     acme.run("waybill database accept --all --lost an-hour --dry-run").says(0, &waits);
     acme.run("waybill database accept --all --lost an-hour").says(0, &waits);
     acme.run("waybill database show").says(0, &waits);

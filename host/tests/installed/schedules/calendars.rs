@@ -70,7 +70,7 @@ async fn a_changed_calendar_moves_runs_and_expected_files_and_gives_names_and_te
     let listed = api.get("/v1/schedules").json[0].clone();
     assert_eq!((&listed["on_day_off"], &listed["warnings"]), (&json!("before"), &json!([])));
     assert!(listed["next_runs"][1].as_str().unwrap() > day(300).to_string().as_str(), "{listed}");
-    api.get("/partners/acme").is(200, &["the working day before", "the working day after"]);
+    api.get("/partners/acme?tab=schedule").is(200, &["the working day before", "the working day after"]);
     acme.run("waybill audit --target acme").says(0, &["calendar.2020 removed"]);
     let planned = |days| acme.run(&format!("waybill status {} --json", day(days))).json()["days"][0]["files"].clone();
     assert_eq!([3, 4, 5, 6].map(|days| planned(days).as_array().unwrap().len()), [1, 0, 0, 1]);

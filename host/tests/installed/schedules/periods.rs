@@ -99,12 +99,12 @@ async fn a_run_whose_key_is_taken_leaves_its_period_open_until_a_person_acts() -
     acme.run("waybill doctor")
         .says(4, &["open_periods", "schedule_stuck", &format!("K-{soon} was taken (and 1 more)")]);
     api_host.admin.get("/v1/events?cursor=start").is(200, &["schedule.period_open"]);
-    api_host.admin.get("/partners/acme").is(200, &["Send this period", "Skip this period"]);
+    api_host.admin.get("/partners/acme?tab=schedule").is(200, &["Send this period", "Skip this period"]);
     let open = api_host.admin.get("/v1/schedules").json[0]["open_periods"].clone();
     let [first, second] = [0, 1].map(|index| open[index]["start"].as_str().unwrap());
     assert_eq!((open[0]["end"].as_str(), open.as_array().unwrap().len()), (Some(second), 2));
 
-    let send = "waybill schedule send-period acme often --reason checked";
+    let send = "waybill job retry --destination acme --schedule often --reason checked";
     acme.run(&format!("{send} --key one-for-both")).says(2, &["several periods"]);
     acme.run(&format!("{send} --start {first} --key K-{soon}")).says(4, &["KeyTaken"]);
     acme.ok(&format!("{send} --start {first}"));
@@ -176,7 +176,7 @@ async fn a_run_that_failed_is_sent_with_its_own_period_and_the_corrected_query()
     let failed = &acme.until("waybill job list --status failed --json", "BuildFailed").await?.json()[0];
     let job = failed["job"].as_str().unwrap();
     let told = acme.run(&format!("waybill job explain {job}"));
-    told.says(0, &["The query \"rows\" failed: division by zero.", "waybill job replace"]).is_plain(80);
+    told.says(0, &["The query \"rows\" failed: division by zero.", "waybill job retry"]).is_plain(80);
 
     acme.edit(DESTINATIONS, " WHERE 1 / 0 = 1", "");
     more_files(&acme, 1).await?;

@@ -101,8 +101,8 @@ async fn a_job_needs_the_parameters_of_its_query_unless_the_builder_may_supply_t
         .is(200, &["scope.city\" required", "scope.period_end\" type=\"datetime-local\""]);
     assert!(!form.text.contains("unused") && !form.text.contains("period_start"));
     let (file, sql) = ("partners/acme/destinations.toml", "AS share");
-    api.get("/partners/acme").is(200, &["SHA256:", file, sql]);
-    let page = api_host.client("visitor --role reader").get("/partners/acme").is(200, &["SHA256:"]).text;
+    api.get("/partners/acme?tab=setup").is(200, &["SHA256:", file, sql]);
+    let page = api_host.client("visitor --role reader").get("/partners/acme?tab=setup").is(200, &["SHA256:"]).text;
     assert!(!page.contains(file) && !page.contains(sql), "{page}");
     Ok(())
 }

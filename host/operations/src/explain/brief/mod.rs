@@ -20,6 +20,7 @@ use super::receipt::DeliveryReceipt;
 use super::sending::Sending;
 use super::{Record, file_set, kept_file};
 use crate::action::Action;
+use crate::titles;
 use crate::words::{at, bounded, day_and_time, is_generated_key, shortened, stopped, without_commands};
 
 /// Most characters of a file's name or a delivery key.
@@ -120,7 +121,8 @@ fn file_name(record: &Record) -> FileName {
             (format!("The file of {when},"), format!("the file of {when}"))
         }
         None => {
-            let key = bounded(&job.delivery_key, NAME);
+            let name = titles::name(&job.delivery_key, job.created_at, &record.zone, record.conditions.now);
+            let key = if name == bounded(&job.delivery_key, NAME) { name } else { format!("“{name}”") };
             (format!("The delivery {key}"), format!("the delivery {key}"))
         }
     };

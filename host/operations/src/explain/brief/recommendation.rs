@@ -122,7 +122,7 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
         _ => {}
     }
     match job.status {
-        Status::Queued => queued(steps),
+        Status::Queued => queued(record, steps),
         Status::Running | Status::Delivering => None,
         Status::Completed => completed(record, steps),
         Status::OutcomeUnknown => unknown(record, steps),
@@ -131,7 +131,11 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     }
 }
 
-fn queued(steps: &Steps<'_>) -> Option<Advice> {
+fn queued(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
+    if record.conditions.file_to_approve().is_some_and(kept_file::has_earlier_content) {
+        let advice = "Give it up, unless the partner must get the same content twice. Only then approve it.";
+        return Some((advice.to_owned(), super::way_out(record)));
+    }
     let needs_a_person = |action: &Action| {
         matches!(action, Action::Approve { .. } | Action::EnableDestination { .. } | Action::ResumeDestination { .. })
     };
@@ -143,7 +147,7 @@ fn after_an_answer(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     Some(match record.partner.answer.as_ref()?.kind {
         AnswerKind::Received | AnswerKind::Accepted | AnswerKind::PartlyAccepted => return None,
         AnswerKind::Refused if record.rows.is_some() => steps.create(
-            "Correct the data, and release the rows of this job, or a new file may leave them out as sent. Then send a new job with its own key.",
+            "Correct the data, and resend the rows of this job, or a new file may leave them out as sent. Then send a new job with its own key.",
         ),
         AnswerKind::Refused => steps.create("Correct the data, then send it as a new job with its own key."),
         AnswerKind::Duplicate | AnswerKind::OtherContent => {
@@ -242,7 +246,7 @@ fn unsent(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     let code = job.rejection.as_ref().and_then(|rejection| rejection.get("code")?.as_str());
     match (code, job.replaces) {
         (Some("nothing_to_send"), Some(_)) if record.problem.is_some() => Some(steps.create(
-            "The first file had rows, and the query no longer returns them. Make it return them, and create a new job. Then dismiss this one.",
+            "The first file had rows, and the query no longer returns them. Make it return them, and create a new job. Then give this one up.",
         )),
         (Some("nothing_to_send"), _) => None,
         (_, Some(_)) => replace(record, steps),

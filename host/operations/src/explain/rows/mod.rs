@@ -31,24 +31,26 @@ pub(crate) async fn read(pool: &Pool, job: &Job, conditions: &Conditions) -> Res
     of_job::read(pool, job.id).await.map(Some)
 }
 
-/// What a build did with the rows of a query, such as `took 2 rows, and withheld 5`.
+/// What a build did with the rows of a query, such as `took 2 rows; 5 more went into earlier files or were skipped`.
 pub fn row_counts(rows: &RowsOfQuery) -> String {
-    let took = format!("took {}", counted(rows.taken, "row"));
-    match (rows.send, rows.deferred) {
-        (SendRule::All, _) => took,
-        (_, 0) => format!("{took}, and withheld {}", grouped(rows.withheld)),
-        (_, deferred) => format!("{took}, withheld {}, and deferred {}", grouped(rows.withheld), grouped(deferred)),
+    let mut text = format!("took {}", counted(rows.taken, "row"));
+    if rows.send != SendRule::All && rows.deferred > 0 {
+        text += &format!(", and deferred {}", grouped(rows.deferred));
     }
+    if rows.send != SendRule::All && rows.withheld > 0 {
+        text += &format!("; {} more went into earlier files or were skipped", grouped(rows.withheld));
+    }
+    text
 }
 
 /// The sentences about the job's rows.
 pub(super) fn notes(record: &Record) -> Vec<String> {
     // A resend repeats the rows of another job on purpose.
     let Some(rows) = record.rows.as_ref().filter(|_| record.conditions.resends.is_none()) else { return Vec::new() };
-    let subject = if record.conditions.set.is_some() { "Its set" } else { "It" };
+    let subject = if record.conditions.set.is_some() { "its set" } else { "it" };
     let counts = rows.queries.iter().filter(|one| one.is_complete);
     let mut notes = arrived_twice(rows);
-    notes.extend(counts.map(|one| format!("{subject} {} of the query {}.", row_counts(one), one.query)));
+    notes.extend(counts.map(|one| format!("Of the query {}, {subject} {}.", one.query, row_counts(one))));
     if rows.queries.iter().any(|one| one.is_complete && one.deferred > 0) {
         notes
             .push("A deferred row has changed, and waits until the file with its older version is settled.".to_owned());
@@ -105,7 +107,7 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
             "Its rows are still due. The query uses :period_start, so the file of a later period may not have them."
         }
         FateOfRows::Returned if in_set.is_some_and(|set| set.has_begun) => {
-            "The rows of the set's files that did not arrive go into the next file whose query returns them, unless a file that did arrive has read them too, even only to count them. Release such rows with `waybill row release`."
+            "The rows of the set's files that did not arrive go into the next file whose query returns them, unless a file that did arrive has read them too, even only to count them. Release such rows with `waybill row resend`."
         }
         FateOfRows::Returned => "Its rows go into the next file whose query returns them.",
         FateOfRows::Arrived | FateOfRows::InDoubt | FateOfRows::Pending => return None,

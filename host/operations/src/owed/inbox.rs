@@ -1,0 +1,209 @@
+//! Everything that needs a person as one list, the worst first. The console and `waybill status` show it.
+
+use std::collections::BTreeMap;
+
+use time::OffsetDateTime;
+use uuid::Uuid;
+use waybill_rules::zone::Zone;
+use waybill_store::Timestamp;
+use waybill_store::health::Concern;
+use waybill_store::owed::findings::RecordedFinding;
+use waybill_store::owed::problems::Problem;
+
+use super::attention::{Attention, CONCERNS};
+use super::states::{Badge, FileState, Tone};
+use crate::titles;
+use crate::words::{at, bounded, sentence, without_commands};
+
+/// The most characters of a cause or a finding.
+const LONGEST: usize = 300;
+/// Further findings of one check are only counted.
+const NAMED_FINDINGS: usize = 3;
+
+/// The states of problems, the most urgent first.
+const URGENCY: [FileState; 9] = [
+    FileState::Contradicted,
+    FileState::Failed,
+    FileState::Rejected,
+    FileState::Missing,
+    FileState::Overdue,
+    FileState::Unknown,
+    FileState::RowsRefused,
+    FileState::RowsOwed,
+    FileState::Replacing,
+];
+
+/// One row of the list.
+#[derive(Debug)]
+pub struct Item<'a> {
+    pub badge: Badge,
+    pub title: String,
+    pub why: String,
+    pub about: About<'a>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum About<'a> {
+    /// No host delivers.
+    Hosts,
+    File(&'a Problem),
+    Concern(&'a Concern),
+    /// All findings of one of the doctor's checks, by its name.
+    Check(&'a str),
+}
+
+/// A job has one row, even if it is a problem and a concern.
+pub fn items<'a>(needs: &'a Attention, zone: &Zone, now: OffsetDateTime) -> Vec<Item<'a>> {
+    let mut items = Vec::from_iter(needs.stopped.then(|| Item {
+        badge: Badge { word: "Stopped", tone: Tone::Bad },
+        title: "Nothing is delivered".to_owned(),
+        why: "No host with the role worker, or none with the role upkeep, is running.".to_owned(),
+        about: About::Hosts,
+    }));
+    items.extend(needs.problems.iter().map(|problem| of_problem(problem, zone, now)));
+    for concern in &needs.concerns {
+        let own = of_concern(concern, zone, now);
+        let job = concern.job.filter(|_| concern.answer.is_none());
+        match items.iter_mut().find(|item| job.is_some() && item.about.job() == job) {
+            // The cause of an overdue file already says what it waits for.
+            Some(item) if item.why.contains("approve") && own.badge == Badge::NEEDS_APPROVAL => {}
+            Some(item) => item.why = format!("{} {}", item.why, own.why),
+            None => items.push(own),
+        }
+    }
+    let mut checks = BTreeMap::<_, Vec<_>>::new();
+    for finding in &needs.findings {
+        checks.entry(&finding.check).or_default().push(finding);
+    }
+    items.extend(checks.values().filter_map(|findings| of_check(findings)));
+    items.sort_by_key(|item| (item.badge.tone, item.about.rank()));
+    items
+}
+
+impl About<'_> {
+    /// The job that it is about. An answer that needs a person stands for itself.
+    pub fn job(self) -> Option<Uuid> {
+        match self {
+            Self::File(problem) => problem.job,
+            Self::Concern(concern) => concern.job.filter(|_| concern.answer.is_none()),
+            Self::Hosts | Self::Check(_) => None,
+        }
+    }
+
+    /// The tenant and the destination, unless it is about the installation.
+    pub const fn place(self) -> Option<(Uuid, Uuid)> {
+        match self {
+            Self::File(problem) => Some((problem.tenant, problem.destination)),
+            Self::Concern(concern) => Some((concern.tenant, concern.destination)),
+            Self::Hosts | Self::Check(_) => None,
+        }
+    }
+
+    /// True if it may well resolve itself: a retry is on its way, or the partner still has time to confirm the file.
+    pub fn can_wait(self) -> bool {
+        matches!(self, Self::File(problem) if !problem.late && (problem.state == FileState::Replacing || problem.awaited_until.is_some()))
+    }
+
+    /// The order among rows of one colour. What stops many files comes before a single file.
+    fn rank(self) -> (u8, Option<usize>) {
+        match self {
+            Self::Hosts | Self::Check("restore") => (0, None),
+            Self::Concern(concern) if concern.kind == "needs_attention" => (1, None),
+            Self::File(_) if self.can_wait() => (5, None),
+            Self::File(problem) => (2, URGENCY.iter().position(|state| *state == problem.state)),
+            Self::Concern(concern) => (3, CONCERNS.iter().position(|(kind, ..)| *kind == concern.kind)),
+            Self::Check(_) => (4, None),
+        }
+    }
+}
+
+fn of_problem<'a>(problem: &'a Problem, zone: &Zone, now: OffsetDateTime) -> Item<'a> {
+    let (destination, since) = (&problem.destination_name, problem.since);
+    let title = match &problem.delivery_key {
+        Some(key) => titles::title(destination, key, problem.created_at.unwrap_or(since).0, zone, now),
+        None => format!("{destination}, file of {}", titles::day(problem.due_at.unwrap_or(since).0, zone, now)),
+    };
+    let why = match problem.awaited_until {
+        Some(Timestamp(until)) if !problem.late => {
+            format!("It may have arrived, and the partner has until {} to confirm that.", at(until))
+        }
+        _ => problem.why.clone().unwrap_or_default(),
+    };
+    Item { badge: Badge::of(problem.state), title, why, about: About::File(problem) }
+}
+
+fn of_concern<'a>(concern: &'a Concern, zone: &Zone, now: OffsetDateTime) -> Item<'a> {
+    let (kind, word, meaning) = CONCERNS.into_iter().find(|(kind, ..)| *kind == concern.kind).unwrap_or_default();
+    let (destination, subject) = (&concern.destination_name, &concern.subject);
+    Item {
+        badge: Badge { word, tone: if kind == "needs_attention" { Tone::Bad } else { Tone::Warn } },
+        title: if subject == destination {
+            destination.clone()
+        } else {
+            titles::title(destination, subject, concern.created_at.map_or(now, |at| at.0), zone, now)
+        },
+        why: concern.why.as_ref().map_or(meaning.to_owned(), |why| bounded(&sentence(why), LONGEST)),
+        about: About::Concern(concern),
+    }
+}
+
+fn of_check<'a>(findings: &[&'a RecordedFinding]) -> Option<Item<'a>> {
+    let (named, others) = findings.split_at(findings.len().min(NAMED_FINDINGS));
+    let first = named.first()?;
+    let named: Vec<_> = named.iter().map(|one| one.finding.as_str()).collect();
+    let more = if others.is_empty() { String::new() } else { format!(" (and {} more)", others.len()) };
+    Some(Item {
+        badge: Badge { word: "Finding", tone: if first.check == "restore" { Tone::Bad } else { Tone::Warn } },
+        title: bounded(&named.join("; "), LONGEST) + &more,
+        why: without_commands(&first.advice),
+        about: About::Check(&first.check),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use time::macros::datetime;
+
+    use super::*;
+
+    #[test]
+    fn the_worst_comes_first_and_a_job_has_one_row() {
+        let (none, since) = (Uuid::nil(), "2027-01-05T06:00:00Z");
+        let problem = |job, key: &str, state: &str, awaited_until: Option<&str>| {
+            json!({ "id": none, "tenant": none, "destination": none, "destination_name": "acme", "job": Uuid::from_u128(job),
+                    "delivery_key": key, "state": state, "late": false, "since": since, "awaited_until": awaited_until, "why": "Cause." })
+        };
+        let concern = |job: Option<u128>, kind: &str, subject: &str| {
+            json!({ "kind": kind, "tenant": none, "destination": none, "destination_name": "acme",
+                    "job": job.map(Uuid::from_u128), "subject": subject })
+        };
+        let needs = serde_json::from_value(json!({
+            "problems": [
+                problem(1, "awaited", "unknown", Some("2027-01-09T06:00:00Z")),
+                problem(2, "partly", "rows_refused", None),
+                problem(3, "lost", "unknown", None),
+                problem(4, "orders-20270105T050000Z-634cbfee", "failed", None),
+            ],
+            "concerns": [concern(Some(5), "approval", "pay"), concern(Some(4), "order_blocked", "x"), concern(None, "needs_attention", "acme")],
+            "findings": [{ "check": "disk", "subject": "", "finding": "the disk is full", "advice": "" }],
+            "problem_count": 4,
+            "stopped": false,
+        }))
+        .unwrap();
+        let all = items(&needs, &Zone::default(), datetime!(2027-01-06 12:00 UTC));
+        assert_eq!(
+            all.iter().map(|item| format!("{}: {}", item.badge.word, item.title)).collect::<Vec<_>>(),
+            [
+                "Needs attention: acme",
+                "Failed: acme, orders of Tuesday",
+                "Outcome unknown: acme, lost",
+                "Rows refused: acme, partly",
+                "Needs approval: acme, pay",
+                "Finding: the disk is full",
+                "Outcome unknown: acme, awaited",
+            ]
+        );
+        assert!(all[1].why.starts_with("Cause. Later jobs wait"), "{}", all[1].why);
+    }
+}
