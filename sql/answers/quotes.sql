@@ -4,6 +4,15 @@ CREATE FUNCTION is_answered(destination destinations) RETURNS boolean LANGUAGE s
     RETURN (destination).rules ? 'answers' OR coalesce(jsonb_typeof((destination).contract -> 'acknowledgment') = 'object', false);
 COMMENT ON FUNCTION is_answered IS 'True if the destination has a reader of answers, or acknowledgments.';
 
+CREATE FUNCTION reference_of(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (SELECT reference FROM public.file_references
+            WHERE destination_id = job.destination_id
+              AND sha256 = coalesce(job.expected_file_sha256,
+                                    (SELECT sha256 FROM public.kept_files JOIN public.uploads ON uploads.id = upload_id WHERE job_id = job.id)));
+END $$;
+COMMENT ON FUNCTION reference_of IS 'The word that the builder has reported for a job''s file, such as a message id. A kept file has it before it leaves.';
+
 CREATE FUNCTION add_quotes(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     file_name text := regexp_replace(job.expected_file_name, '^.*/', '');

@@ -28,7 +28,8 @@ CREATE FUNCTION keep_files(named uuid, attempt uuid, files jsonb, keep_for inter
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     own export_jobs;
-    stored uuid[] := ARRAY(SELECT DISTINCT id FROM jsonb_populate_recordset(NULL::kept_files, files), unnest(ARRAY[upload_id, clear_upload_id]) AS id
+    stored uuid[] := ARRAY(SELECT DISTINCT id FROM jsonb_populate_recordset(NULL::kept_files, files),
+                                                   unnest(ARRAY[upload_id, clear_upload_id, rows_upload_id]) AS id
                            WHERE id IS NOT NULL);
     total integer := jsonb_array_length(files);
     fixed boolean;
@@ -52,11 +53,11 @@ BEGIN
     FOR place IN 1..total LOOP
         file := jsonb_populate_record(NULL::kept_files, files -> (place - 1));
         INSERT INTO kept_files (job_id, upload_id, clear_upload_id, name, member, part, row_count, serial, is_encrypted, is_fixed, keep,
-                                waits_because, needs_second_person)
+                                waits_because, needs_second_person, rows_upload_id)
         VALUES (CASE WHEN place = total THEN named ELSE add_member(own, coalesce(own.replaces_job_id, named), place, NULL) END,
                 file.upload_id, file.clear_upload_id, file.name, file.member, file.part, file.row_count,
                 (SELECT serial FROM turns WHERE original_job_id = coalesce(own.replaces_job_id, named)),
-                file.is_encrypted, fixed, keep_for, why, second_person);
+                file.is_encrypted, fixed, keep_for, why, second_person, file.rows_upload_id);
     END LOOP;
     PERFORM announce_wait_for_approval(named);
     RETURN CASE WHEN fixed THEN 'Waits' ELSE 'Leaves' END;
@@ -108,7 +109,7 @@ CREATE FUNCTION kept_until(upload uuid) RETURNS timestamptz LANGUAGE plpgsql STA
 BEGIN
     RETURN (SELECT max(coalesce(job.publish_intended_at, kept.built_at) + kept.keep)
             FROM public.kept_files AS kept CROSS JOIN LATERAL (SELECT * FROM public.export_jobs WHERE id = kept.job_id OFFSET 0) AS job
-            WHERE upload IN (kept.upload_id, kept.clear_upload_id)
+            WHERE upload IN (kept.upload_id, kept.clear_upload_id, kept.rows_upload_id)
               AND (job.status = 'Completed' OR job.publish_intended_at IS NOT NULL
                    OR (SELECT delivery_forgotten FROM public.export_jobs WHERE id = job.member_of)));
 END $$;
@@ -140,7 +141,7 @@ DECLARE
 BEGIN
     -- A statement of its own, so that the next one sees every job that was created before the locks.
     stored := ARRAY(SELECT id FROM uploads WHERE removed_at IS NULL AND id IN (
-                        SELECT unnest(ARRAY[upload_id, clear_upload_id,
+                        SELECT unnest(ARRAY[upload_id, clear_upload_id, rows_upload_id,
                                             (SELECT upload_id FROM deliveries WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key)])
                         FROM kept_files WHERE job_id = ANY (jobs))
                     ORDER BY id FOR UPDATE);
@@ -162,6 +163,7 @@ CREATE FUNCTION describe_kept_file(named uuid) RETURNS jsonb LANGUAGE plpgsql ST
 BEGIN
     RETURN (SELECT to_jsonb(kept) || jsonb_build_object(
                 'rows', row_count, 'content', public.describe_upload(upload_id), 'clear_text', public.describe_upload(clear_upload_id),
+                'row_tables', public.describe_upload(rows_upload_id),
                 'kept_until', public.kept_until(upload_id), 'needs_second_person', public.needs_second_person(kept),
                 'awaits_approval', public.awaits_approval(kept))
             FROM public.kept_files AS kept WHERE job_id = named);
@@ -179,6 +181,7 @@ BEGIN
     of_set := public.set_of(own);
     RETURN jsonb_build_object(
         'kept', kept,
+        'reference', public.reference_of(own),
         'checksum_to_approve', encode(public.checksum_to_approve(own), 'hex'),
         'replacement_has_file', own.status NOT IN ('Queued', 'Running') AND EXISTS (SELECT FROM public.file_for_replacement(own.tenant_id, own.delivery_key)),
         'resends', (SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'reason',
@@ -198,7 +201,8 @@ BEGIN
                 'given_up_by', public.set_given_up_by(of_set),
                 'files', jsonb_agg(jsonb_build_object(
                     'job', (job).id, 'delivery_key', (job).delivery_key, 'status', (job).status, 'failure_reason', (job).failure_reason,
-                    'is_forgotten', (job).delivery_forgotten, 'kept', public.describe_kept_file((job).id)) ORDER BY place))
+                    'is_forgotten', (job).delivery_forgotten, 'reference', public.reference_of(job),
+                    'kept', public.describe_kept_file((job).id)) ORDER BY place))
             FROM public.jobs_of_set(of_set)) END);
 END $$;
 COMMENT ON FUNCTION kept_file_conditions IS 'What a kept file, a resend and a set add to a job''s conditions.';
@@ -256,11 +260,13 @@ BEGIN
     PERFORM wake_job(new_job);
     FOR place IN 1..cardinality(sent) LOOP
         INSERT INTO kept_files (job_id, upload_id, clear_upload_id, name, member, part, row_count, serial, is_encrypted, is_fixed, keep,
-                                built_at, needs_second_person)
+                                built_at, needs_second_person, rows_upload_id)
         SELECT CASE WHEN place = cardinality(sent) THEN new_job
                     ELSE add_member(created, new_job, place, coalesce(sent[place].replaces_job_id, sent[place].id)) END,
                upload_id, clear_upload_id, CASE WHEN cardinality(sent) = 1 THEN coalesce(other_name, name) ELSE name END, member, part,
-               row_count, serial, is_encrypted, true, keep, built_at, kept.needs_second_person
+               row_count, serial, is_encrypted, true, keep, built_at, kept.needs_second_person,
+               -- The last file of a set has the rows of all files, which say nothing about that file alone.
+               CASE WHEN cardinality(sent) > 1 OR set_of(sent[place]) IS NULL THEN rows_upload_id END
         FROM kept_files AS kept WHERE job_id = sent[place].id;
     END LOOP;
     PERFORM announce_wait_for_approval(new_job);

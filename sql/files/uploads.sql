@@ -62,7 +62,7 @@ BEGIN
               (SELECT until FROM kept_until(upload) AS until WHERE until > clock_timestamp()),
               -- Most deliveries settle soon, so a young file is reviewed often.
               (SELECT clock_timestamp() + least(clock_timestamp() - max(built_at), '1 hour') FROM kept_files AS kept
-               WHERE upload IN (upload_id, clear_upload_id) AND kept_file_is_needed(kept) HAVING count(*) > 0)) AS at
+               WHERE upload IN (upload_id, clear_upload_id, rows_upload_id) AND kept_file_is_needed(kept) HAVING count(*) > 0)) AS at
           FROM unnest(due) AS upload) AS next
     WHERE id = next.upload;
     RETURN QUERY SELECT * FROM uploads WHERE id = ANY (due) AND removed_at IS NOT NULL;

@@ -53,6 +53,12 @@ CREATE FUNCTION installation_health() RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     moment timestamptz := clock_timestamp();
+    -- A job that awaits an approval is not due yet. Neither are the other files of its set, nor the jobs behind it in the order.
+    unapproved uuid[] := ARRAY(SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs
+                               WHERE id IN (SELECT job_id FROM waiting_for_people WHERE kind IN ('approval', 'small_export')));
+    behind_approval uuid[] := ARRAY(SELECT destination_id FROM export_jobs
+                                    WHERE id = ANY (ARRAY(SELECT turn_holder(id) FROM destinations WHERE rules ? 'in_order' AND unapproved <> '{}'))
+                                      AND coalesce(member_of, replaces_job_id, id) = ANY (unapproved));
 BEGIN
     RETURN jsonb_build_object(
         'held', installation_is_held(),
@@ -83,10 +89,11 @@ BEGIN
                        count(*) FILTER (WHERE status = 'Delivering') AS delivering,
                        count(*) FILTER (WHERE status = 'OutcomeUnknown') AS unknown,
                        count(*) FILTER (WHERE status = 'Queued' AND sweep_count >= 3) AS swept_often,
-                       (array_agg(id ORDER BY greatest(created_at, not_before)) FILTER (WHERE status = 'Queued'))[1] AS oldest_queued_job,
-                       greatest(0, extract(epoch FROM moment - min(greatest(created_at, not_before))
-                                                               FILTER (WHERE status = 'Queued')))::integer AS oldest_queued_seconds
-                FROM export_jobs
+                       (array_agg(id ORDER BY greatest(created_at, not_before)) FILTER (WHERE is_due))[1] AS oldest_queued_job,
+                       greatest(0, extract(epoch FROM moment - min(greatest(created_at, not_before)) FILTER (WHERE is_due)))::integer AS oldest_queued_seconds
+                FROM export_jobs, LATERAL (
+                    SELECT status = 'Queued' AND destination_id <> ALL (behind_approval)
+                           AND coalesce(member_of, replaces_job_id, export_jobs.id) NOT IN (SELECT unnest(unapproved)) AS is_due) AS now
                 WHERE destination_id = destinations.id AND status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')) AS jobs
             ORDER BY name),
         'channels', ARRAY(

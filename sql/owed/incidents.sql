@@ -17,7 +17,9 @@ LANGUAGE sql STABLE AS $$
                    'tenant_name', CASE WHEN (SELECT count(DISTINCT tenant_id) > 1 FROM public.destinations)
                                        THEN coalesce(destinations.tenant_name, problem.tenant_id::text) END,
                    'destination', problem.destination_id, 'destination_name', destinations.name, 'job', job.id,
-                   'delivery_key', problem.delivery_key, 'file', job.expected_file_name, 'outcome', problem.closed_as)
+                   'delivery_key', problem.delivery_key, 'file', job.expected_file_name, 'outcome', problem.closed_as,
+                   'time_zone', destinations.rules -> 'time_zone',
+                   'created_at', (SELECT created_at FROM public.export_jobs WHERE id = coalesce(job.member_of, job.replaces_job_id, job.id)))
                    ORDER BY problem.closed_as = 'delivered', problem.opened_at))[:10])
     FROM public.problems AS problem
     JOIN public.destinations ON destinations.id = problem.destination_id
@@ -26,6 +28,29 @@ LANGUAGE sql STABLE AS $$
 $$;
 COMMENT ON FUNCTION incident_files IS 'Counts the problems of an incident for its event, and names the first ten.';
 REVOKE ALL ON FUNCTION incident_files FROM PUBLIC;
+
+CREATE FUNCTION incident_approvals(incident bigint) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        WITH waiting AS (
+            SELECT one, row_number() OVER (ORDER BY one.created_at) AS place FROM export_jobs AS one
+            WHERE id IN (SELECT substring(finding FROM '\(job ([0-9a-f-]{36})\)$')::uuid FROM findings WHERE incident_id = incident)
+              AND id IN (SELECT job_id FROM waiting_for_people WHERE kind IN ('approval', 'small_export')))
+        SELECT jsonb_build_object('count', count(*), 'destinations', count(DISTINCT (one).destination_id), 'approvals', ARRAY(
+            SELECT jsonb_build_object(
+                'tenant', tenant_id,
+                'tenant_name', CASE WHEN (SELECT count(DISTINCT tenant_id) > 1 FROM destinations) THEN coalesce(tenant_name, tenant_id::text) END,
+                'destination', id, 'destination_name', name, 'time_zone', rules -> 'time_zone', 'job', (one).id, 'delivery_key', (one).delivery_key,
+                'created_at', (SELECT created_at FROM export_jobs AS original WHERE original.id = coalesce((one).replaces_job_id, (one).id)),
+                'rows', totals -> 'rows', 'sums', totals -> 'sums',
+                'waits_because', coalesce((SELECT waits_because FROM kept_files WHERE job_id = (one).id),
+                                          (SELECT why FROM small_exports WHERE job_id = (one).id AND approved_by IS NULL)))
+            FROM (SELECT * FROM waiting WHERE place <= 10) AS first JOIN destinations ON id = (one).destination_id, totals_of(senders_of(one)) AS totals
+            ORDER BY place))
+        FROM waiting);
+END $$;
+COMMENT ON FUNCTION incident_approvals IS 'Counts the jobs of an incident that still await an approval, and describes the first ten.';
+REVOKE ALL ON FUNCTION incident_approvals FROM PUBLIC;
 
 CREATE FUNCTION record_findings(all_found jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -140,7 +165,9 @@ BEGIN
     RETURNING id INTO event;
     PERFORM add_to_channel(event, kind || ':' || name) FROM webhooks
     WHERE what = ANY (types) AND coalesce(tenant_id, tenant) = tenant
-      AND CASE kind WHEN 'notify' THEN incident.joint_id IS NULL ELSE incident.tenant_id IS DISTINCT FROM nobody END;
+      AND CASE kind WHEN 'notify' THEN incident.joint_id IS NULL ELSE incident.tenant_id IS DISTINCT FROM nobody END
+      -- A request for an approval is no fault, so it needs no all-clear.
+      AND NOT (kind = 'notify' AND what = 'incident.closed' AND told ? 'approvals');
     RETURN event;
 END $$;
 COMMENT ON FUNCTION announce_incident IS 'Writes the event of an incident. Mail and chat get a joint incident in place of its parts, and webhooks get only the parts.';
@@ -203,10 +230,13 @@ BEGIN
             SELECT jsonb_build_object('check', incident.cause, 'count', count(*), 'findings', (array_agg(finding ORDER BY finding))[:10],
                                       'subjects', array_agg(subject))
             INTO told FROM findings WHERE incident_id = incident.id;
+            IF incident.cause IN ('approval', 'small_export') THEN
+                told := told || incident_approvals(incident.id);
+            END IF;
         ELSE
             told := incident_files(incident.id, false) || jsonb_build_object('state', incident.state);
         END IF;
-        -- Its last problem was dismissed just now.
+        -- Its last problem was dismissed just now, or its last file approved.
         CONTINUE WHEN told ->> 'count' = '0';
         told := told || jsonb_build_object('id', incident.id);
         UPDATE incidents SET announced = told, event_id = announce_incident('incident.opened', incident, told) WHERE id = incident.id;

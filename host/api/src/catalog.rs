@@ -6,7 +6,7 @@ use crate::operation::{Endpoint, Result};
 use crate::requests::{
     access, answers, audit, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads,
     kept_files, notifications, outbox, overview, owed, owed_rows, partners, periods, replacements, resends, rows,
-    schedules, serial,
+    schedules, serial, statements,
 };
 use crate::route::Limiting::{ByFilter, BySubject, NotNeeded};
 
@@ -47,6 +47,7 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<destinations::PauseDestination>().limited(BySubject),
     Endpoint::of::<destinations::EnableDestination>().limited(BySubject),
     Endpoint::of::<destinations::ResumeDestination>().limited(BySubject),
+    Endpoint::of::<statements::ShowStatement>().limited(BySubject),
     Endpoint::of::<serial::ShowSerial>().limited(BySubject),
     Endpoint::of::<serial::StateSerial>().limited(BySubject),
     Endpoint::of::<rows::FindRow>().limited(BySubject),

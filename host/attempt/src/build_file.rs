@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use waybill_plugin::{BuiltDelivery, OutgoingFile, RedactionSet, SourceWatch, build_delivery};
+use waybill_plugin::{BuiltDelivery, OutgoingFile, RedactionSet, SourceWatch, Wanted, build_delivery};
 use waybill_rules::export_size::Size;
 use waybill_rules::job::status::FailureReason;
 use waybill_spool::SpoolFile;
@@ -38,7 +38,7 @@ pub(super) async fn prepare(
             ReadyFile { file, name: Some(name), rows, handed: Arc::default() }
         }
         FilePlan::Build { compares_content, may_keep } => {
-            let built = build(&context, record, compares_content).await?;
+            let built = build(&context, record, Wanted { digest: compares_content, row_tables: may_keep }).await?;
             admit_and_keep(&context, record, built, may_keep).await?
         }
     };
@@ -52,14 +52,14 @@ pub(super) async fn prepare(
 async fn build(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
-    wants_digest: bool,
+    wanted: Wanted,
 ) -> Result<BuiltDelivery, AttemptEnd> {
     let AttemptContext { bundle, destination, job, stop, resources } = context;
     let filter = unless_stopped(context, record.begin_rows(destination, &job.scope, &resources.spool)).await?;
     let watch = SourceWatch::default();
     let watched = watch.apply(destination, job.created_at);
     let build = |from| {
-        Box::pin(async move { build_delivery(bundle, &from, job, &resources.spool, wants_digest, stop.token()).await })
+        Box::pin(async move { build_delivery(bundle, &from, job, &resources.spool, wanted, stop.token()).await })
     };
     let built = match &filter {
         Some(filter) => {

@@ -14,11 +14,13 @@ pub(crate) struct Page {
     pub refresh_seconds: Option<u8>,
     /// What `format=csv` downloads.
     pub table: Option<Table>,
+    /// A finished download, in place of the page. The title is its name.
+    pub csv: Option<String>,
 }
 
 impl Page {
     pub fn new(title: impl Into<String>, body: Markup) -> Self {
-        Self { title: title.into(), body, refresh_seconds: None, table: None }
+        Self { title: title.into(), body, refresh_seconds: None, table: None, csv: None }
     }
 
     pub fn live(self, seconds: u8) -> Self {
@@ -41,6 +43,7 @@ pub fn asset(name: &str) -> Option<(&'static str, &'static str)> {
                 include_str!("../assets/day.css"),
                 include_str!("../assets/job.css"),
                 include_str!("../assets/partner.css"),
+                include_str!("../assets/totals.css"),
                 include_str!("../assets/lists.css")
             ),
         ),

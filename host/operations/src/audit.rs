@@ -5,7 +5,8 @@ use waybill_store::audit::{AuditEntry, AuditFilter};
 
 use crate::times::TimeRange;
 
-pub const COLUMNS: [&str; 9] = ["When", "Who", "Request", "About", "Reason", "Answer", "Evidence", "Stated", "From"];
+pub const COLUMNS: [&str; 11] =
+    ["When", "Who", "Request", "About", "Reason", "Answer", "Evidence", "Stated", "From", "Partner", "Destination"];
 
 /// Says back what a filter was taken to mean. `None` if it allows every entry.
 pub fn in_words(filter: &AuditFilter, zone: &Zone) -> Option<String> {
@@ -38,7 +39,7 @@ pub fn statements(entry: &AuditEntry) -> Vec<(&str, &str)> {
 }
 
 /// An entry's texts for [`COLUMNS`].
-pub fn row(entry: &AuditEntry, zone: &Zone) -> [String; 9] {
+pub fn row(entry: &AuditEntry, zone: &Zone) -> [String; 11] {
     let others = statements(entry).into_iter().filter(|(label, _)| *label != "evidence");
     let about = entry.target_name.as_ref().unwrap_or(&entry.target);
     [
@@ -55,5 +56,7 @@ pub fn row(entry: &AuditEntry, zone: &Zone) -> [String; 9] {
         entry.stated.get("evidence").cloned().unwrap_or_default(),
         others.map(|(label, words)| format!("{label}: {words}")).collect::<Vec<_>>().join("; "),
         entry.origin.clone(),
+        entry.partner.clone().unwrap_or_default(),
+        entry.destination_name.clone().unwrap_or_default(),
     ]
 }

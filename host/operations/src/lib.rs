@@ -31,6 +31,7 @@ pub mod rows;
 pub mod schedules;
 pub mod server_check;
 pub mod standing;
+pub mod statement;
 pub mod tenants;
 pub mod times;
 pub mod titles;

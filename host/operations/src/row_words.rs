@@ -26,7 +26,7 @@ pub const fn standing(standing: RowStanding) -> &'static str {
         RowStanding::InDoubt => "in doubt",
         RowStanding::Refused => "refused",
         RowStanding::Owed => "owed",
-        RowStanding::WrittenOff => "written off",
+        RowStanding::WrittenOff => "skipped or written off",
         RowStanding::NotOnRecord => "not on record",
     }
 }
@@ -39,8 +39,29 @@ pub fn owed(counts: &BTreeMap<WhyOwed, u64>) -> Option<String> {
         .then(|| format!("{} {} owed: {}.", counted(all, "row"), if all == 1 { "is" } else { "are" }, parts.join(", ")))
 }
 
-pub(crate) fn money(sum: &str, currency: &str) -> String {
-    format!("{sum} {currency}").trim_end().to_owned()
+/// An exact decimal with its currency, such as `-174,689.23 EUR`.
+pub fn money(sum: &str, currency: &str) -> String {
+    let (sign, digits) = sum.strip_prefix('-').map_or(("", sum), |digits| ("-", digits));
+    let (whole, fraction) = digits.split_at(digits.find('.').unwrap_or(digits.len()));
+    let whole = whole.parse().map_or_else(|_| whole.to_owned(), grouped);
+    format!("{sign}{whole}{fraction} {currency}").trim_end().to_owned()
+}
+
+/// One figure of each sum, such as `30.50 EUR + 7 USD`. It is empty if no sum has that figure.
+pub fn amounts(sums: &[AmountSum], figure: fn(&AmountSum) -> Option<&String>) -> String {
+    let has_several_queries = sums.iter().any(|one| sums.first().is_some_and(|first| first.query != one.query));
+    let in_words = |one: &AmountSum| {
+        let query = if has_several_queries { format!(" of {}", one.query) } else { String::new() };
+        Some(money(figure(one)?, &bounded(&one.currency, 20)) + &query)
+    };
+    sums.iter().filter_map(in_words).collect::<Vec<_>>().join(" + ")
+}
+
+/// What a file holds, such as `174,689.23 EUR in 89 rows`. `None` if neither is known.
+pub fn sums_and_rows(rows: Option<u64>, sums: &[AmountSum]) -> Option<String> {
+    let parts =
+        [(!sums.is_empty()).then(|| amounts(sums, |one| Some(&one.sent))), rows.map(|rows| counted(rows, "row"))];
+    parts.into_iter().flatten().reduce(|sums, rows| format!("{sums} in {rows}"))
 }
 
 /// For example `30.50 EUR in 2 rows, 20.50 EUR accepted, 10.00 EUR refused`.
@@ -55,6 +76,13 @@ pub fn sums(sums: &[AmountSum]) -> Option<String> {
         parts.join(", ")
     };
     (!sums.is_empty()).then(|| sums.iter().map(in_words).collect::<Vec<_>>().join("; "))
+}
+
+/// What a file's rows add up to, such as `174,689.23 EUR`. The sums of several queries may count the same money, so only the first has a say.
+pub fn total(sums: &[AmountSum]) -> Option<String> {
+    let query = &sums.first()?.query;
+    let in_words = |one: &AmountSum| money(&one.sent, &one.currency);
+    Some(sums.iter().filter(|one| one.query == *query).map(in_words).collect::<Vec<_>>().join(" + "))
 }
 
 pub const OWED_COLUMNS: [&str; 4] = ["Key", "Query", "Found by", "Why it is owed"];

@@ -114,7 +114,7 @@ fn day(text: &str, zone: &Zone, now: OffsetDateTime) -> Option<Date> {
 }
 
 /// Where a change of the clocks skips midnight, a day starts an hour later.
-fn start_of(day: Date, zone: &Zone) -> Option<OffsetDateTime> {
+pub(crate) fn start_of(day: Date, zone: &Zone) -> Option<OffsetDateTime> {
     zoned(day.to_datetime(Time::midnight()), zone).as_ref().map(instant).filter(|time| time.year() > 0)
 }
 

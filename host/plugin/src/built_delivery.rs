@@ -7,11 +7,13 @@ use tokio_util::sync::CancellationToken;
 use waybill_rules::export_size::MemberSizes;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::model::ClaimedJob;
-use waybill_spool::Spool;
+use waybill_spool::{Spool, SpoolFile};
 
 use crate::bundle::Bundle;
 use crate::destination::Destination;
 use crate::destination::given_rows::GivenRows;
+use crate::destination::row_tables::RowTables;
+use crate::destination::watched_rows::watched;
 use crate::outgoing_file::OutgoingFile;
 use crate::sandbox::call_error::CallError;
 use crate::sandbox::worlds::RedactionSet;
@@ -29,22 +31,38 @@ pub struct BuiltDelivery {
     /// A digest of what the builders were given: the rows in any order, and the uploaded file. It is `None` if it was
     /// not asked for, or if they were given nothing.
     pub given: Option<Sha256>,
+    /// The first rows that the builders read of each query, as JSON. It is `None` if they were not asked for, or if no
+    /// query was read.
+    pub row_tables: Option<SpoolFile>,
 }
 
-/// Builds the job's files from one snapshot. `wants_digest` asks for [`BuiltDelivery::given`].
+/// What a build gives besides the files.
+#[derive(Debug, Clone, Copy)]
+pub struct Wanted {
+    /// [`BuiltDelivery::given`].
+    pub digest: bool,
+    /// [`BuiltDelivery::row_tables`].
+    pub row_tables: bool,
+}
+
+/// Builds the job's files from one snapshot.
 pub async fn build_delivery(
     bundle: &Bundle,
     destination: &Destination,
     job: &ClaimedJob,
     spool: &Spool,
-    wants_digest: bool,
+    wanted: Wanted,
     stop: &CancellationToken,
 ) -> Result<BuiltDelivery, CallError> {
-    let given_rows = wants_digest.then(GivenRows::default);
-    let destination = match &given_rows {
-        Some(rows) => Cow::Owned(destination.clone().with_source(rows.watching(Arc::clone(&destination.source)))),
-        None => Cow::Borrowed(destination),
-    };
+    let given_rows = wanted.digest.then(Arc::<GivenRows>::default);
+    let row_tables = wanted.row_tables.then(Arc::<RowTables>::default);
+    let mut destination = Cow::Borrowed(destination);
+    if let Some(watcher) = given_rows.clone() {
+        destination = Cow::Owned(watched(&destination, watcher));
+    }
+    if let Some(watcher) = row_tables.clone() {
+        destination = Cow::Owned(watched(&destination, watcher));
+    }
     let limit_bytes = bundle.manifest.limits.output_bytes();
     let mut member_sizes = MemberSizes::new();
     let (files, handed) = if bundle.manifest.members().is_empty() {
@@ -65,5 +83,9 @@ pub async fn build_delivery(
         Some(rows) => rows.digest(destination.inputs.file.as_ref()).await?,
         None => None,
     };
-    Ok(BuiltDelivery { files, member_sizes, handed, given })
+    let row_tables = match row_tables {
+        Some(tables) => tables.file(spool).await?,
+        None => None,
+    };
+    Ok(BuiltDelivery { files, member_sizes, handed, given, row_tables })
 }

@@ -22,7 +22,7 @@ mod sandbox;
 mod set;
 
 pub use answers::{AnswerError, AnswerKeys, AnswerReading};
-pub use built_delivery::{BuiltDelivery, build_delivery};
+pub use built_delivery::{BuiltDelivery, Wanted, build_delivery};
 pub use bundle::{BuiltFile, Bundle};
 pub use destination::Destination;
 pub use destination::job_inputs::JobInputs;

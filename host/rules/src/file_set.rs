@@ -31,6 +31,8 @@ pub struct SetFile {
     pub failure_reason: Option<FailureReason>,
     /// After a restore, a person has closed the job as delivered.
     pub is_forgotten: bool,
+    /// The word by which the partner quotes the file.
+    pub reference: Option<String>,
     pub kept: KeptFile,
 }
 

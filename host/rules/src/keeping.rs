@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use uuid::Uuid;
@@ -90,6 +91,8 @@ pub struct KeptFile {
     pub content: Upload,
     /// The content before the host encrypted it. It is kept only under `keep_clear_text`.
     pub clear_text: Option<Upload>,
+    /// The [`RowTable`]s of the file, or of its whole set, as JSON. They are kept only for an approver.
+    pub row_tables: Option<Upload>,
     pub is_encrypted: bool,
     /// The job sends exactly this file. Otherwise each of its attempts builds a new one.
     pub is_fixed: bool,
@@ -117,6 +120,17 @@ impl KeptFile {
         let because = self.waits_because.as_ref().map(|why| format!("{why} ")).unwrap_or_default();
         format!("{because}It waits for {who} to approve it.")
     }
+}
+
+/// The first rows that a builder got from one query.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RowTable {
+    pub query: String,
+    pub columns: Vec<String>,
+    /// A null is an empty text. A long value is cut, and ends with `…`.
+    pub rows: Vec<Vec<String>>,
+    /// How many rows the builder got, which may be more than are listed.
+    pub total: u64,
 }
 
 /// The delivery whose file a resend sends once more.

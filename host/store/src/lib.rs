@@ -38,6 +38,7 @@ pub mod retention;
 pub mod rows;
 pub mod scheduled_jobs;
 pub mod schedules;
+pub mod statements;
 pub mod statistics;
 pub mod uploads;
 mod wakeups;

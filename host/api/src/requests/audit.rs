@@ -19,7 +19,7 @@ const MOST_EXPORTED: u16 = 20_000;
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReadAudit {
-    /// Only entries about this: a delivery key, a job's whole id, or a destination.
+    /// Only entries about this: a delivery key, a job's whole id, or a partner or destination with all its jobs.
     pub target: Option<String>,
     /// Only entries of the person or token with exactly this name.
     pub actor: Option<String>,

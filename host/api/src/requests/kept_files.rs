@@ -28,7 +28,7 @@ impl Operation for ListKeptFiles {
     }
 }
 
-/// Show the first lines of a job's kept file, or of the files of its set, as text.
+/// Show the first lines of a job's kept file or set, and for an approver its total and its rows.
 ///
 /// Each request is in the audit. Of an encrypted file, the clear text is shown if that is kept. 409 says why there is no file.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -41,6 +41,8 @@ pub struct PreviewKeptFile {
     /// How many, from 1 to 100; 10 by default.
     #[schemars(range(min = 1, max = 100))]
     pub lines: Option<u8>,
+    /// The most rows of each query; 20 by default. The first 5,000 are kept.
+    pub rows: Option<u16>,
     /// Such as `windows-1250`. By default it is detected.
     pub encoding: Option<String>,
 }
@@ -59,7 +61,8 @@ impl Operation for PreviewKeptFile {
         let lines @ 1..=100 = self.lines.unwrap_or(10) else {
             return Err(OperationError::invalid("lines must be from 1 to 100"));
         };
-        let request = kept::PreviewRequest { file: self.file, lines: lines.into(), encoding: self.encoding };
+        let rows = self.rows.unwrap_or(20).into();
+        let request = kept::PreviewRequest { file: self.file, lines: lines.into(), rows, encoding: self.encoding };
         Box::pin(kept::preview(&context.pool, &context.uploads, context.job(&self.job).await?, request)).await
     }
 }

@@ -25,3 +25,4 @@ pub mod resends;
 pub mod rows;
 pub mod schedules;
 pub mod serial;
+pub mod statements;

@@ -65,7 +65,7 @@ fn filters(visit: &Visit<'_>) -> Markup {
     };
     html! {
         form.filters role="search" aria-label="Filters" {
-            (field("q", "About", "A key or destination"))
+            (field("q", "About", "A key or partner"))
             (field("actor", "Who", "A person or token"))
             label { "Request" select name="action" {
                 option value="" { "any" }
@@ -89,11 +89,12 @@ fn table(visit: &Visit<'_>, entries: &[AuditEntry]) -> Table {
             Cell::new(&one.actor, name(&one.actor, &html! { span title=(one.origin) { (one.actor) } })),
             action(&one.action),
             target(one),
+            Cell::name(one.partner.as_deref().unwrap_or_default()),
             Cell::new(reason, stated),
             outcome(one.outcome.as_deref()),
         ]
     };
-    Table::new(["When", "Who", "Request", "About", "Reason", "Answer"], entries.iter().map(row))
+    Table::new(["When", "Who", "Request", "About", "Partner", "Reason", "Answer"], entries.iter().map(row))
 }
 
 pub(super) fn action(name: &str) -> Cell {
@@ -104,14 +105,14 @@ fn action_in_words(name: &str) -> String {
     match name.split_once('.').unwrap_or(("", name)) {
         ("job", "reconcile") => "settle the outcome".to_owned(),
         ("job", "look") => "look at the partner".to_owned(),
-        ("job", "replace") => "send a replacement".to_owned(),
-        ("job", "resend") => "send it again".to_owned(),
+        ("job", "replace") => "retry with a replacement".to_owned(),
+        ("job", "resend") => "resend the file".to_owned(),
         ("job", "download") => "download the kept file".to_owned(),
         ("job", "preview") => "preview the kept file".to_owned(),
         ("job", "remove_file") => "remove the kept file".to_owned(),
         ("job", "refused_rows") => "see the refused rows".to_owned(),
         ("row", "find") => "see why a row was refused".to_owned(),
-        ("destination", "pause") => "disable destination".to_owned(),
+        ("destination", "pause") => "pause destination".to_owned(),
         (_, verb) if verb.contains('_') => verb.replace('_', " "),
         (subject, verb) => format!("{verb} {subject}"),
     }

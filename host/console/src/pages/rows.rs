@@ -8,35 +8,62 @@ use waybill_api::requests::owed_rows::{BalanceRows, DecideBalancedRows, ListOwed
 use waybill_api::requests::rows::{ConfirmRows, FindRow, ReleaseRows, SkipRows};
 use waybill_operations::OperationError;
 use waybill_operations::destination_profile::DestinationProfile;
+use waybill_operations::rows::{FoundRow, RowEvent, RowState};
+use waybill_rules::answers::AnswerResult;
 use waybill_rules::rows::RowsWait;
 use waybill_store::rows::owed::WhyOwed;
 
 use crate::visit::{Result, Visit};
 use crate::widgets::card;
-use crate::widgets::form::{Form, optional};
+use crate::widgets::form::{Form, check, optional};
 use crate::widgets::text::{prose, time};
 
+pub(super) struct FoundRows {
+    pub cards: Markup,
+    /// Each reading of a partner's reason is in the audit, so a page that has one must not refresh itself.
+    pub has_reasons: bool,
+}
+
 /// The rows whose key is the search. The values of a key with several columns are separated by blanks or commas.
-pub(super) async fn found(visit: &Visit<'_>, search: &str) -> Result<Markup> {
+pub(super) async fn found(visit: &Visit<'_>, search: &str) -> Result<FoundRows> {
     let whole = vec![search.trim_matches('"').to_owned()];
     let parts: Vec<_> = search.split([' ', ',']).filter(|part| !part.is_empty()).map(str::to_owned).collect();
     let mut rows = Vec::new();
     for key in [(!search.is_empty()).then_some(whole), (parts.len() > 1).then_some(parts)].into_iter().flatten() {
-        match visit.ask(FindRow { key, destination: None, query: None, without_reasons: true }).await {
+        match visit.ask(FindRow { key, destination: None, query: None, without_reasons: false }).await {
             Ok(found) => rows.extend(found.about.rows),
             Err(OperationError::Refused(_)) => {}
             Err(error) => return Err(error),
         }
     }
-    Ok(html! { @for row in &rows {
-        (card(&format!("A row of the query {}", row.query), &html! {
-            p.note.bad[row.arrived_twice].idle[!row.arrived_twice] { (prose(visit, &row.sentence)) }
-            ul.rows { @for event in &row.history { li {
-                div { (event.sentence) small { (time(visit, event.at)) } }
-                @if let Some(job) = event.job { a href=(visit.job_link(job)) { "Open the job" } }
-            } } }
-        }))
-    } })
+    let has_reasons = rows.iter().flat_map(|row| &row.history).any(|event| event.partner_reason.is_some());
+    Ok(FoundRows { cards: html! { @for row in &rows { (found_row(visit, row)) } }, has_reasons })
+}
+
+/// The sentence says all there is to say of a row that only one file has had.
+fn found_row(visit: &Visit<'_>, row: &FoundRow) -> Markup {
+    let verdict =
+        row.history.iter().rev().find(|event| event.state == RowState::Delivered).and_then(|event| event.verdict);
+    let tone = match verdict {
+        Some(AnswerResult::Refused) => "bad",
+        _ if row.arrived_twice => "bad",
+        Some(AnswerResult::Accepted) => "good",
+        _ => "idle",
+    };
+    let reason =
+        |event: &RowEvent| html! { @if let Some(reason) = &event.partner_reason { " Their reason: " q { (reason) } } };
+    let link =
+        |event: &RowEvent| html! { @if let Some(job) = event.job { a href=(visit.job_link(job)) { "Open the job" } } };
+    let body = html! {
+        @if let [only] = row.history.as_slice() {
+            p.note.(tone) { (prose(visit, &row.sentence)) (reason(only)) }
+            p { (link(only)) }
+        } @else {
+            p.note.(tone) { (prose(visit, &row.sentence)) }
+            ul.rows { @for event in &row.history { li { div { (event.sentence) (reason(event)) small { (time(visit, event.at)) } } (link(event)) } } }
+        }
+    };
+    card(&format!("A row of the query {}", row.query), &body)
 }
 
 /// The card of a destination that has a query with a `row_key`.
@@ -116,7 +143,7 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
 /// The form that releases the rows of a job or only those which the partner has refused.
 pub(super) fn release_of_job(destination: Uuid, job: Uuid, refused: bool) -> Form {
     let known = json!({ "destination": destination, "job": job, "refused": refused });
-    Form::new::<ReleaseRows>(if refused { "Release the refused rows" } else { "Release its rows" }, known)
+    Form::new::<ReleaseRows>(if refused { "Retry the refused rows" } else { "Retry its rows" }, known)
         .reason()
         .with(html! { @if !refused { (anyway()) } })
         .with(dry_run())
@@ -132,7 +159,7 @@ pub(super) fn give_up(job: Uuid, has_rows: bool) -> Form {
         ("written_off", "are written off, and go into no file"),
         ("held", "are held until their values change"),
     ];
-    Form::new::<GiveUpJob>("Give it up", json!({ "job": job }))
+    Form::new::<GiveUpJob>("Give up", json!({ "job": job }))
         .means("No file of this delivery leaves any more, and later jobs no longer wait for it.")
         .reason()
         .with(html! { @if has_rows { (choice("rows", "Its rows", &decisions)) (dry_run()) } })
@@ -140,10 +167,6 @@ pub(super) fn give_up(job: Uuid, has_rows: bool) -> Form {
 
 pub(super) fn anyway() -> Markup {
     check("anyway", crate::widgets::text::label(waybill_operations::Input::Anyway))
-}
-
-fn check(name: &str, label: &str) -> Markup {
-    html! { label.check { input type="checkbox" name=(name); (label) } }
 }
 
 /// Nothing is chosen at first, so that the person must decide.

@@ -101,12 +101,19 @@ impl JobRecord {
             files.push(StoredFile {
                 upload_id: self.store(file, begun).await?,
                 clear_upload_id: if keeps_clear_text { Some(self.store(content, begun).await?) } else { None },
+                rows_upload_id: None,
                 name: name.clone().unwrap_or_default(),
                 member: member.clone(),
                 part: *part,
                 row_count: *rows,
                 is_encrypted: *is_encrypted,
             });
+        }
+        // The rows are clear text, so they are kept only for an approver, and only where the file's own may be kept.
+        let may_keep_rows = (self.keeping.approval || waits_because.is_some())
+            && (self.keeping.keep_clear_text || files.iter().all(|file| !file.is_encrypted));
+        if let Some((last, tables)) = files.last_mut().zip(built.row_tables.as_ref()).filter(|_| may_keep_rows) {
+            last.rows_upload_id = Some(self.store(tables, begun).await?);
         }
         if let Some(taken) = self.taken_rows.get() {
             let stored: Vec<_> = files.iter().map(|file| file.upload_id).zip(&built.files).collect();

@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
+use waybill_rules::file_set::SetFile;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::Proof;
@@ -55,6 +56,20 @@ pub struct DeliveryReceipt {
     pub sums: Vec<AmountSum>,
     pub bytes: Option<u64>,
     pub sha256: Option<String>,
+    /// The word by which the partner quotes the file, such as a message id.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reference: Option<String>,
+    /// For a set: all its files that were delivered, in their order. The facts above are then those of the last one, apart from the sums.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<ReceiptFile>,
+    /// Who let the file leave, if it needed an approval.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub approved_by: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub approved_at: Option<Timestamp>,
+    /// The author of the job who had issued the approver's token, if one had.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token_issued_by: Option<String>,
     /// The code of the conclusion that completed the job, or `person`. Null once the job's history is purged.
     pub proof: Option<String>,
     /// The proof in words.
@@ -65,6 +80,40 @@ pub struct DeliveryReceipt {
     pub standing: Option<Standing>,
     /// When this receipt was made. A later answer of the partner is not in it.
     pub issued_at: Timestamp,
+}
+
+/// One file of a set.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ReceiptFile {
+    /// The job that delivered it, whose own receipt has its time and its evidence.
+    pub job: Uuid,
+    pub name: String,
+    /// Null for a list of the other files.
+    pub rows: Option<u64>,
+    pub bytes: u64,
+    pub sha256: String,
+    pub reference: Option<String>,
+}
+
+impl ReceiptFile {
+    fn of(SetFile { job, kept, reference, .. }: &SetFile) -> Self {
+        let (bytes, sha256) = (kept.content.bytes, kept.content.sha256.to_string());
+        Self { job: *job, name: kept.name.clone(), rows: kept.rows, bytes, sha256, reference: reference.clone() }
+    }
+
+    fn in_words(&self) -> String {
+        let facts = [
+            self.rows.map(|rows| counted(rows, "row")),
+            Some(counted(self.bytes, "byte")),
+            self.reference.as_ref().map(|reference| format!("reference {}", bounded(reference, NAME))),
+            Some(format!("SHA-256 {}", self.sha256)),
+        ];
+        format!("{}: {}", bounded(&self.name, NAME), facts.into_iter().flatten().collect::<Vec<_>>().join(", "))
+    }
+}
+
+fn rows_of(files: &[ReceiptFile]) -> Option<u64> {
+    files.iter().filter_map(|file| file.rows).reduce(u64::saturating_add)
 }
 
 impl DeliveryReceipt {
@@ -78,14 +127,24 @@ impl DeliveryReceipt {
             sending.as_ref().and_then(|sent| sent.rows.or(record.conditions.rows.filter(|_| job.id == record.job.id)));
         let last = events.iter().rev().find(|event| concludes(event.kind));
         let proof = last.and_then(|last| if is_by_a_person(last) { Some("person") } else { conclusion(last) });
+        // The conditions are those of the job that was read, which need not be the one that delivered.
+        let own = Some(&record.conditions).filter(|_| job.id == record.job.id && sending.is_some());
+        let kept = own.and_then(|own| own.kept.as_ref());
+        let set = record.conditions.set.iter().filter(|set| !set.is_member() && sending.is_some());
+        let files: Vec<_> = set
+            .flat_map(|set| &set.files)
+            .filter(|file| file.status == Status::Completed)
+            .map(ReceiptFile::of)
+            .collect();
         let mut facts = Vec::new();
-        facts.extend(sending.as_ref().map(|sent| match rows {
+        facts.extend(sending.as_ref().map(|sent| match rows_of(&files).or(rows) {
             Some(rows) => counted(rows, "row"),
             None => counted(sent.file.bytes, "byte"),
         }));
         let answered = answered(answer.as_ref(), standing.as_ref());
         // An answer that completed the job need not have accepted the file, so it is called what it is.
-        facts.extend(last.and_then(proven_by).filter(|proof| proof != ACKNOWLEDGED || answered.is_none()));
+        let proven = last.and_then(proven_by).filter(|proof| proof != ACKNOWLEDGED || answered.is_none());
+        facts.extend(proven.map(|proof| if files.len() > 1 { format!("the last file {proof}") } else { proof }));
         facts.extend(answered);
         let facts = if facts.is_empty() { String::new() } else { format!(": {}", facts.join(", ")) };
         let sentence = match &sending {
@@ -93,7 +152,12 @@ impl DeliveryReceipt {
                 let place = sent
                     .path()
                     .map_or_else(|| format!("as {}", bounded(&sent.file.name, NAME)), |path| format!("to {path}"));
-                format!("Delivered {}, {place}{facts}.", day_and_time(sent.at, &record.zone, record.conditions.now))
+                let set =
+                    (files.len() > 1).then(|| format!("as {} files, the last one ", files.len())).unwrap_or_default();
+                format!(
+                    "Delivered {}, {set}{place}{facts}.",
+                    day_and_time(sent.at, &record.zone, record.conditions.now)
+                )
             }
             None => format!("Delivered at a time that is not on record{facts}."),
         };
@@ -114,6 +178,13 @@ impl DeliveryReceipt {
             sums: record.rows.iter().filter(|_| job.id == record.job.id).flat_map(|rows| rows.sums.clone()).collect(),
             bytes: file.map(|file| file.bytes),
             sha256: file.map(|file| file.sha256.to_string()),
+            reference: own.and_then(|own| own.reference.clone()),
+            files,
+            approved_by: kept
+                .and_then(|kept| kept.approved_by.clone())
+                .or_else(|| own?.small.as_ref()?.approved_by.clone()),
+            approved_at: kept.and_then(|kept| kept.approved_at).map(Timestamp),
+            token_issued_by: kept.and_then(|kept| kept.token_issued_by.clone()),
             proof: proof.map(str::to_owned),
             evidence: because(events),
             answer,
@@ -134,24 +205,41 @@ impl DeliveryReceipt {
         let answered = |answer: &PartnerAnswer| {
             format!("The partner {} in {}, seen {}.", answer.kind.verb(), answer.file, time(answer.seen_at))
         };
-        let details = [
+        let approved = |person: &String| {
+            let at = self.approved_at.map(|at| format!(", {}", time(at)));
+            let token =
+                self.token_issued_by.as_ref().map(|author| format!(", with a token from the job's author {author}"));
+            bounded(&format!("by {person}{}{}", at.unwrap_or_default(), token.unwrap_or_default()), 2 * NAME)
+        };
+        let delivery = [
             ("Partner", Some(self.partner.clone())),
             ("Destination", Some(self.destination_name.clone()).filter(|name| *name != self.partner)),
             ("Delivery key", Some(bounded(&self.delivery_key, NAME))),
             ("Delivered", self.delivered_at.map(time)),
             ("Server", self.server.clone()),
-            ("File", self.path.clone().or(self.file.as_ref().map(|file| bounded(file, NAME)))),
-            ("Rows", self.rows.map(grouped)),
+        ];
+        let files = if self.files.is_empty() {
+            vec![
+                ("File", self.path.clone().or(self.file.as_ref().map(|file| bounded(file, NAME)))),
+                ("Reference", self.reference.as_ref().map(|reference| bounded(reference, NAME))),
+                ("Size", self.bytes.map(|bytes| counted(bytes, "byte"))),
+                ("SHA-256", self.sha256.clone()),
+            ]
+        } else {
+            self.files.iter().map(|file| ("File", Some(file.in_words()))).collect()
+        };
+        let of_last = if self.files.is_empty() { "" } else { "Of the last file: " };
+        let outcome = [
+            ("Rows", rows_of(&self.files).or(self.rows).map(grouped)),
             ("Amount", crate::row_words::sums(&self.sums)),
-            ("Size", self.bytes.map(|bytes| counted(bytes, "byte"))),
-            ("SHA-256", self.sha256.clone()),
-            ("Evidence", self.evidence.clone()),
+            ("Approved", self.approved_by.as_ref().map(approved)),
+            ("Evidence", self.evidence.as_ref().map(|evidence| format!("{of_last}{evidence}"))),
             ("Answer", self.answer.as_ref().map(answered)),
             ("Result", self.standing.as_ref().map(|standing| standing.summary.clone())),
             ("Job", Some(self.job.to_string())),
             ("Issued", Some(time(self.issued_at))),
         ];
-        details.into_iter().filter_map(|(label, value)| Some((label, value?))).collect()
+        delivery.into_iter().chain(files).chain(outcome).filter_map(|(label, value)| Some((label, value?))).collect()
     }
 }
 

@@ -85,7 +85,7 @@ pub fn in_words(search: &JobSearch, destinations: &[DestinationState], zone: &Zo
         any_of(places.collect()).map(|names| format!("for {names}")),
         any_of(states.collect()).map(|names| format!("in the state {names}")),
         search.filter.delivery_key.as_ref().map(|key| format!("with the delivery key “{key}”")),
-        search.text.as_ref().map(|text| format!("with “{text}” in their key, file name or id")),
+        search.text.as_ref().map(|text| format!("with “{text}” in their key, file name, reference or id")),
         search.filter.created_by.as_ref().map(|who| format!("created by {who}")),
         TimeRange { since: search.since, before: search.before }.in_words(zone).map(|range| format!("created {range}")),
     ];

@@ -4,29 +4,22 @@
 //! meant to withstand somebody who constructs rows with the same sum.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use futures::future::BoxFuture;
 use sha2::Digest as _;
 use waybill_rules::job::facts::Sha256;
-use waybill_source::{Batch, Column, Rows, SourceError, Value};
-use waybill_spool::Spool;
+use waybill_source::Batch;
 use waybill_spool::SpoolFile;
 
-use crate::destination::open_query::OpenQuery;
 use crate::destination::sealing::content_bytes;
+use crate::destination::watched_rows::{Reading, RowWatcher};
 use crate::sandbox::call_error::CallError;
 
-/// The sum for each query that has returned a row. Clones share the sums.
-#[derive(Clone, Default)]
-pub(crate) struct GivenRows(Arc<Mutex<BTreeMap<String, [u128; 2]>>>);
+/// The sum for each query that has returned a row.
+#[derive(Default)]
+pub(crate) struct GivenRows(Mutex<BTreeMap<String, [u128; 2]>>);
 
 impl GivenRows {
-    /// The same queries, whose rows are added to these sums as they are read.
-    pub fn watching(&self, source: Arc<dyn OpenQuery>) -> Arc<dyn OpenQuery> {
-        Arc::new(WatchedQueries { source, given: self.clone() })
-    }
-
     /// The digest of the rows and the job's file, or `None` if both are empty. A file alone has its own checksum.
     pub async fn digest(&self, file: Option<&SpoolFile>) -> Result<Option<Sha256>, CallError> {
         let file = match file {
@@ -72,62 +65,16 @@ impl GivenRows {
     }
 }
 
-struct WatchedQueries {
-    source: Arc<dyn OpenQuery>,
-    given: GivenRows,
-}
-
-impl OpenQuery for WatchedQueries {
-    fn open<'a>(
-        &'a self,
-        query: &'a str,
-        parameters: &'a [(String, String)],
-    ) -> BoxFuture<'a, Result<Box<dyn Rows>, SourceError>> {
-        Box::pin(async move {
-            let rows = self.source.open(query, parameters).await?;
-            Ok(Box::new(WatchedRows { query: query.to_owned(), rows, given: self.given.clone() }) as Box<dyn Rows>)
-        })
-    }
-
-    fn snapshot_with(&self, spool: &Spool) -> Option<Arc<dyn OpenQuery>> {
-        self.source.snapshot_with(spool).map(|snapshot| self.given.watching(snapshot))
-    }
-}
-
-struct WatchedRows {
-    query: String,
-    rows: Box<dyn Rows>,
-    given: GivenRows,
-}
-
-impl Rows for WatchedRows {
-    fn columns(&self) -> &[Column] {
-        self.rows.columns()
-    }
-
-    fn exact_type(&self, column: usize) -> Option<&'static str> {
-        self.rows.exact_type(column)
-    }
-
-    fn next(&mut self, most: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>> {
-        Box::pin(async move {
-            let rows = self.rows.next(most).await?;
-            self.given.add(&self.query, &Batch::of(&rows), self.rows.columns().len());
-            Ok(rows)
-        })
-    }
-
-    fn next_batch(&mut self) -> BoxFuture<'_, Result<Batch, SourceError>> {
-        Box::pin(async move {
-            let batch = self.rows.next_batch().await?;
-            self.given.add(&self.query, &batch, self.rows.columns().len());
-            Ok(batch)
-        })
+impl RowWatcher for GivenRows {
+    fn see(&self, reading: &Reading, batch: &Batch) {
+        self.add(&reading.query, batch, reading.columns.len());
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use waybill_source::Value;
+
     use super::*;
 
     async fn digest(queries: &[(&str, &[[Option<&str>; 2]])]) -> Option<Sha256> {

@@ -5,9 +5,11 @@ mod for_member;
 pub(crate) mod given_rows;
 pub(crate) mod job_inputs;
 pub(crate) mod open_query;
+pub(crate) mod row_tables;
 pub(crate) mod sealing;
 pub(crate) mod source_watch;
 pub(crate) mod spooled_query;
+pub(crate) mod watched_rows;
 
 use std::sync::Arc;
 use std::time::Duration;

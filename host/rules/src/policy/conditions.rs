@@ -36,6 +36,8 @@ pub struct Conditions {
     #[serde(default)]
     pub keeping: KeepingRules,
     pub kept: Option<KeptFile>,
+    /// The word by which the partner quotes the file, such as a message id.
+    pub reference: Option<String>,
     /// What an approval of the kept file names. For the job of a set, it covers all files.
     pub checksum_to_approve: Option<Sha256>,
     /// A replacement would send a kept file. This is known only once the job has passed cutoff 2 or has ended.

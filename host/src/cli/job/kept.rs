@@ -1,8 +1,11 @@
 //! `waybill job files` and `job preview`: what is kept of a job.
 
+use waybill_api::Operation;
 use waybill_api::requests::kept_files::{ListKeptFiles, PreviewKeptFile};
-use waybill_operations::jobs::kept::{FilePreview, KeptFileSummary};
-use waybill_operations::words::counted;
+use waybill_operations::jobs::kept::{Comparison, FilePreview, KeptFileSummary, caption};
+use waybill_operations::row_words::sums_and_rows;
+use waybill_operations::words::{bounded, counted};
+use waybill_rules::keeping::RowTable;
 
 use crate::cli::arguments::{By, OneJob};
 use crate::cli::backend::Backend;
@@ -42,6 +45,9 @@ pub(in crate::cli) struct Preview {
     /// How many lines to show, up to 100.
     #[arg(long, default_value_t = 10)]
     lines: u8,
+    /// How many rows to show of a file that needs an approval, up to 5000.
+    #[arg(long, default_value_t = 20)]
+    rows: u16,
     /// Read the file in this encoding, such as windows-1250 [default: it is detected].
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
@@ -51,17 +57,40 @@ pub(in crate::cli) struct Preview {
 
 impl Preview {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let Self { target, file, lines, encoding, by } = self;
-        let request = PreviewKeptFile { job: target.job, file, lines: Some(lines), encoding };
+        let Self { target, file, lines, rows, encoding, by } = self;
+        let request = PreviewKeptFile { job: target.job, file, lines: Some(lines), rows: Some(rows), encoding };
         let previews = backend.ask(&target.tenant, Some(&by), request).await?;
-        output.answer(&previews, || {
-            let more = (previews.left_out > 0).then(|| {
-                format!("The set has {}. Name one with --file.", counted(previews.left_out as u64, "more file"))
-            });
-            previews.files.iter().map(first_lines).chain(more).collect::<Vec<_>>().join("\n\n")
-        })?;
+        output.answer(&previews, || in_words(&previews))?;
         Ok(Ended::Done)
     }
+}
+
+pub(super) fn in_words(previews: &<PreviewKeptFile as Operation>::Answer) -> String {
+    let more = (previews.left_out > 0)
+        .then(|| format!("The set has {}. Name one with --file.", counted(previews.left_out as u64, "more file")));
+    let for_approver = previews.comparison.iter().filter_map(compared).chain(previews.tables.iter().map(table));
+    for_approver.chain(previews.files.iter().map(first_lines)).chain(more).collect::<Vec<_>>().join("\n\n")
+}
+
+fn compared(comparison: &Comparison) -> Option<String> {
+    let mut lines = vec![format!("Total: {}", comparison.total.as_ref()?)];
+    lines.extend(comparison.sentences.iter().cloned());
+    lines.extend(comparison.files.earlier.iter().map(|one| {
+        let total = sums_and_rows(one.figures.rows, &one.figures.sums).unwrap_or_default();
+        format!("  {}  {total}  {}", one.at, bounded(&one.delivery_key, 200))
+    }));
+    Some(lines.join("\n"))
+}
+
+/// No line is wrapped, so that each row can be searched for.
+fn table(rows: &RowTable) -> String {
+    let cells = |values: &Vec<String>| values.iter().map(|value| bounded(value, 201)).collect::<Vec<_>>();
+    let mut table = comfy_table::Table::new();
+    table
+        .load_style(comfy_table::presets::NOTHING)
+        .set_header(cells(&rows.columns))
+        .add_rows(rows.rows.iter().map(cells));
+    format!("{}:\n{}", caption(rows), table.trim_fmt())
 }
 
 fn first_lines(file: &FilePreview) -> String {

@@ -35,6 +35,10 @@ pub struct AuditEntry {
     pub target: String,
     /// The delivery key or the destination's name, if the target is the id of one.
     pub target_name: Option<String>,
+    /// The destination that the entry is about, or that of its job or answer.
+    pub destination_name: Option<String>,
+    /// The partner of that destination.
+    pub partner: Option<String>,
     pub reason: Option<String>,
     /// What else the person stated, by the request's fields: the evidence of a settlement, a serial number, a period.
     #[serde(default)]
@@ -101,7 +105,8 @@ pub async fn own_origin(pool: &Pool) -> Result<String, StoreError> {
 #[derive(Debug, Default)]
 pub struct AuditFilter {
     pub tenants: Option<Vec<Uuid>>,
-    /// What an entry is about as it was recorded, or the delivery key or destination's name that belongs to it.
+    /// What an entry is about as it was recorded, or the delivery key that belongs to it. The name of a partner or a
+    /// destination also covers its jobs and answers.
     pub target: Option<String>,
     pub actor: Option<String>,
     pub action: Option<String>,

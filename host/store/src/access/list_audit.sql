@@ -1,5 +1,5 @@
 -- store::list_audit
--- One branch runs, each by an index of its own: a target, a person, an action, or the newest entries.
+-- One branch runs, each by an index of its own: a target, a busy partner, a person, an action, or the newest entries.
 WITH previous AS (
     SELECT recorded_at, id FROM audit WHERE id >= $3 ORDER BY id LIMIT 1),
 matching AS NOT MATERIALIZED (
@@ -11,10 +11,26 @@ matching AS NOT MATERIALIZED (
       AND recorded_at >= coalesce($7::timestamptz, '-infinity')
       AND recorded_at < coalesce($8::timestamptz, 'infinity')
       AND (recorded_at, id) < (coalesce((SELECT recorded_at FROM previous), 'infinity'), coalesce($3, 0))),
+named AS MATERIALIZED (
+    SELECT id, name FROM destinations WHERE $2::text IN (name, partner) AND coalesce(tenant_id = ANY ($1), true)),
+owned AS MATERIALIZED (
+    SELECT id FROM export_jobs WHERE destination_id = ANY (ARRAY(SELECT id FROM named))
+    UNION ALL
+    SELECT id FROM answers WHERE destination_id = ANY (ARRAY(SELECT id FROM named))
+    LIMIT 5000),
 page AS (
+    -- A partner with that many jobs is found sooner among the newest entries than by looking up each job.
+    (SELECT id FROM matching, LATERAL (SELECT CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target::uuid END) AS parsed (target_id)
+     WHERE (SELECT count(*) = 5000 FROM owned)
+       AND coalesce((SELECT destination_id FROM export_jobs WHERE export_jobs.id = target_id),
+                    (SELECT destination_id FROM answers WHERE answers.id = target_id)) = ANY (ARRAY(SELECT id FROM named))
+     ORDER BY recorded_at DESC, id DESC LIMIT $4)
+    UNION ALL
     SELECT id FROM matching
-    WHERE $2::text IS NOT NULL AND target = ANY ($2 || ARRAY(
-        SELECT id::text FROM destinations WHERE name = $2 AND coalesce(tenant_id = ANY ($1), true)
+    WHERE $2 IS NOT NULL AND target = ANY ($2 || ARRAY(
+        SELECT unnest(ARRAY[id::text, name]) FROM named
+        UNION ALL
+        SELECT id::text FROM owned
         UNION ALL
         SELECT id::text FROM export_jobs
         WHERE delivery_key = $2 AND tenant_id = ANY (coalesce($1, ARRAY(SELECT tenant_id FROM destinations)))))
@@ -31,10 +47,11 @@ shown AS (
     SELECT *, CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target::uuid END AS target_id
     FROM audit WHERE id = ANY (ARRAY(TABLE page))
     ORDER BY recorded_at DESC, id DESC LIMIT $4)
-SELECT id AS "id!", recorded_at AS "recorded_at!", tenant_id AS tenant, actor AS "actor!", action AS "action!", target AS "target!",
+SELECT shown.id AS "id!", recorded_at AS "recorded_at!", tenant_id AS tenant, actor AS "actor!", action AS "action!", target AS "target!",
        detail ->> 'reason' AS reason, origin AS "origin!", outcome, request_id,
        coalesce((SELECT delivery_key FROM export_jobs WHERE id = target_id AND tenant_id = shown.tenant_id),
                 (SELECT name FROM destinations WHERE id = target_id AND tenant_id = shown.tenant_id)) AS target_name,
+       place.name AS "destination_name?", place.partner AS "partner?",
        -- Entries that earlier versions wrote lack the evidence, which the job's history has until it is purged.
        coalesce(detail -> 'stated',
                 CASE WHEN outcome IN ('Reconciled', 'Corrected') THEN (
@@ -44,4 +61,11 @@ SELECT id AS "id!", recorded_at AS "recorded_at!", tenant_id AS tenant, actor AS
                     ORDER BY event.id LIMIT 1) END,
                 '{}') AS "stated!: Json<BTreeMap<String, String>>"
 FROM shown
-ORDER BY recorded_at DESC, id DESC
+LEFT JOIN LATERAL (
+    SELECT name, partner FROM destinations
+    WHERE tenant_id = shown.tenant_id
+      AND (id = coalesce((SELECT destination_id FROM export_jobs WHERE id = target_id), (SELECT destination_id FROM answers WHERE id = target_id), target_id)
+           -- A request names a destination as the person typed it.
+           OR (name = target AND split_part(action, '.', 1) IN ('destination', 'schedule', 'row', 'answer', 'job')))
+    LIMIT 1) AS place ON true
+ORDER BY recorded_at DESC, shown.id DESC

@@ -27,11 +27,22 @@ named AS (
     UNION ALL
     SELECT id FROM export_jobs WHERE id BETWEEN $13 AND $14
     UNION ALL
-    SELECT id FROM (SELECT id, delivery_key, expected_file_name FROM export_jobs WHERE tenant_id = $1
+    SELECT quoted.job_id FROM destinations CROSS JOIN LATERAL (
+        SELECT job_id FROM quotes WHERE destination_id = destinations.id AND quote = $11 AND kind IN ('reference', 'serial', 'stem')
+        ORDER BY authorized_at DESC LIMIT 1000) AS quoted
+    WHERE tenant_id = $1
+    UNION ALL
+    SELECT id FROM (SELECT id, delivery_key, destination_id, expected_file_name, expected_file_sha256 FROM export_jobs WHERE tenant_id = $1
                     ORDER BY created_at DESC, id DESC LIMIT 5000) AS newest
-    WHERE strpos(lower(concat(delivery_key, E'\n', expected_file_name, E'\n', (
+    LEFT JOIN LATERAL (SELECT kept_files.name, sha256 FROM kept_files JOIN uploads ON uploads.id = upload_id
+                       WHERE job_id = newest.id AND expected_file_name IS NULL OFFSET 0) AS kept ON true
+    LEFT JOIN LATERAL (SELECT reference FROM file_references
+                       WHERE destination_id = newest.destination_id AND sha256 = coalesce(expected_file_sha256, kept.sha256) OFFSET 0) AS own ON true
+    WHERE strpos(lower(concat_ws(E'\n', delivery_key, expected_file_name, kept.name, reference, (
                      SELECT name FROM deliveries JOIN uploads ON uploads.id = upload_id
-                     WHERE tenant_id = $1 AND delivery_key = newest.delivery_key))), lower($11)) > 0),
+                     WHERE tenant_id = $1 AND delivery_key = newest.delivery_key))), lower($11)) > 0
+       -- The id of a group of payments is often the message id with a number after it.
+       OR starts_with(lower($11), lower(reference) || '-')),
 page AS (
     SELECT id FROM matching WHERE delivery_key = $4 AND $11 IS NULL
     UNION ALL

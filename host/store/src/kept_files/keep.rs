@@ -15,6 +15,7 @@ use crate::database::statement::run;
 pub struct StoredFile {
     pub upload_id: Uuid,
     pub clear_upload_id: Option<Uuid>,
+    pub rows_upload_id: Option<Uuid>,
     pub name: String,
     pub member: Option<String>,
     pub part: Option<u32>,

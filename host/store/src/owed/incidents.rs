@@ -11,6 +11,8 @@ use super::problems::FileState;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
+use crate::database::timestamp::Timestamp;
+use crate::rows::of_job::AmountSum;
 
 /// The problems that have one cause, or the findings of one of the doctor's checks.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
@@ -29,6 +31,9 @@ pub struct Incident {
     pub check: Option<String>,
     /// The first ten of its findings.
     pub findings: Vec<String>,
+    /// For the checks `approval` and `small_export`: the first ten files that wait.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub approvals: Vec<AwaitedApproval>,
     /// At its end, how many of its members were `delivered`, `nothing_to_send`, `canceled`, `dismissed` or `acknowledged`.
     pub outcomes: BTreeMap<String, u32>,
 }
@@ -45,6 +50,21 @@ pub struct IncidentFile {
     pub file: Option<String>,
     /// What became of it, once the incident has ended.
     pub outcome: Option<FileState>,
+    /// The destination's, if it has one.
+    pub time_zone: Option<String>,
+    /// When the delivery's original job was created.
+    pub created_at: Option<Timestamp>,
+}
+
+/// A file or a set that waits for an approval.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct AwaitedApproval {
+    #[serde(flatten)]
+    pub file: IncidentFile,
+    pub rows: Option<u64>,
+    pub sums: Vec<AmountSum>,
+    /// Present if it is small, or has the content of another delivery.
+    pub waits_because: Option<String>,
 }
 
 /// Closes the problems whose file is no longer owed. Then announces the incidents that have ended, those whose problems

@@ -63,6 +63,13 @@ async fn built_and_finished_files_are_compressed_signed_and_encrypted() -> anyho
     acme.delivered("c").await?;
     acme.run("waybill job preview c").says(0, &["2,Jürg", "This is its clear text"]);
     assert_eq!(acme.ok("waybill job download c --clear-text --output clear >&2; cat clear").stdout, CSV);
+
+    // The rows for an approver are clear text too.
+    acme.edit("partners/acme/destinations.toml", "keep_clear_text = true", "approval = true");
+    acme.until("waybill destination show acme", "not kept of an encrypted file").await?;
+    acme.create("d");
+    acme.until("waybill job preview d", "Total: 2 rows").await?.omits(&["Jürg"]);
+    assert_eq!(acme.count("kept_files WHERE rows_upload_id IS NOT NULL"), 0);
     Ok(())
 }
 

@@ -6,6 +6,7 @@ use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{ApiHost, SftpPartner};
 
 use super::console::browse;
+use crate::kept_files::statements::zone_at_noon;
 
 async fn with_rules(rules: &str) -> anyhow::Result<ApiHost> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
@@ -115,7 +116,7 @@ async fn a_set_is_seen_approved_downloaded_and_removed_as_a_whole() -> anyhow::R
     let checksum = waiting(&api_host, "s").await?;
 
     bob.get("/jobs/s").is(200, &["0 of 2 delivered", "rows-s.csv", "list-s.txt", "Preview all", &checksum]);
-    bob.get("/v1/jobs/s/preview").is(200, &["2,Jürg", "\"lines\":[\"rows-s.csv\"]"]);
+    bob.get("/v1/jobs/s/preview").is(200, &["2,Jürg", "\"lines\":[\"rows-s.csv\"]", r#"["2","Jürg"]"#]);
     bob.get("/v1/jobs/s/download").is(409, &["SeveralFiles"]);
     api_host.ok(&format!("{} waybill job download s --output all", bob.environment()));
     api_host.run("cd all; /usr/bin/sha256sum rows-s.csv list-s.txt | /usr/bin/sha256sum").says(0, &[&checksum]);
@@ -126,8 +127,14 @@ async fn a_set_is_seen_approved_downloaded_and_removed_as_a_whole() -> anyhow::R
     approve("s").is(200, &["the files of the set"]);
     api_host.becomes("s", "Completed").await?;
     assert_eq!(api_host.read("all/rows-s.csv")?.into_bytes(), api_host.server.read("/rows-s.csv").unwrap());
-    api_host.admin.get("/jobs/s").is(200, &["2 of 2 delivered", "Send it again", "Send all again"]);
+    api_host.admin.get("/jobs/s").is(200, &["2 of 2 delivered", "Resend…", "Resend all"]);
+    api_host.run("waybill job receipt s").says(0, &["as 2 files", "rows-s.csv: 2 rows", "list-s.txt: ", "by bob"]);
+    let statement =
+        api_host.ok(&format!("waybill partner statement acme --csv --time-zone {}", zone_at_noon(&api_host)));
+    assert_eq!(statement.says(0, &[r#""s","Delivered","rows-s.csv; list-s.txt","",2,"#]).stdout.lines().count(), 2);
     api_host.until("waybill job remove-file s --reason done", "Removed:").await?;
+    // The table of the rows goes with the files.
+    assert_eq!([api_host.count("uploads"), api_host.count("uploads WHERE removed_at IS NULL")], [3, 0]);
     bob.get("/v1/jobs/s/download?file=rows-s.csv").is(409, &["It was removed at"]);
     Ok(())
 }
@@ -141,7 +148,7 @@ async fn the_need_for_an_independent_approval_follows_a_job_to_another_destinati
     let api_host = ApiHost::of(acme, "").await?;
     api_host.create("pay");
     waiting(&api_host, "pay").await?;
-    api_host.until("waybill job edit pay --destination lax --as otto && echo moved", "moved\n").await?;
+    api_host.until("waybill job edit pay --version 1 --destination lax --as otto && echo moved", "moved\n").await?;
     let approval = json!({ "reason": "fine", "checksum": waiting(&api_host, "pay").await? });
 
     // Rosa has created the job. Her token for Carl makes one for Bob.

@@ -4,3 +4,4 @@ mod member_sizes;
 mod resends;
 mod retention;
 pub(crate) mod set_faults;
+pub(crate) mod statements;

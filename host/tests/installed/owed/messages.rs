@@ -9,6 +9,7 @@ use waybill_tests::{ApiHost, Process, SftpPartner, repository};
 
 use super::daily_at_once;
 use crate::http::console::browse;
+use crate::rows::with_payments;
 
 /// A partner whose export divides by zero until its table is corrected.
 pub(super) async fn with_broken_export() -> anyhow::Result<SftpPartner> {
@@ -68,9 +69,36 @@ async fn con_01_a_nightly_export_breaks_one_mail_leads_to_the_cause_and_one_clic
     assert_eq!(api_host.publishes(&key), 1);
     server.logs("1 file was delivered in the end").await?;
     let subjects: Vec<_> = mails(&server).into_iter().skip(1).map(|mail| mail["subject"].clone()).collect();
-    assert_eq!(subjects, [format!("[Waybill] Resolved: {key}.csv for acme is delivered")]);
+    assert_eq!(subjects, [format!("[Waybill] Resolved: {key} for acme is delivered")]);
     api_host.run(&format!("waybill job receipt {key}.csv")).says(0, &["1 row"]);
     api_host.run(&format!("waybill job cancel {key}.csv")).says(4, &["is the name of a file"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_approver_gets_one_request_however_long_the_file_waits() -> anyhow::Result<()> {
+    let acme =
+        with_payments(SftpPartner::with_clock(&[KEEPS]).await?, "once", "approval = true\nserial = { first = 1 }");
+    acme.edit("partners/acme/destinations.toml", "row_key =", "amount = 'amount'\ncurrency = 'EUR'\nrow_key =");
+    acme.frequent_checks();
+    let (server, channel) = mail_server(&acme).await?;
+    let api_host = ApiHost::of(acme, &channel).await?;
+    let job = api_host.create("pay");
+    let behind = api_host.create("behind");
+    server.logs("Please approve").await?;
+    let mail = mails(&server).remove(0);
+    assert_eq!(mail["subject"], "[Waybill] Please approve pay for acme: 20 EUR in 2 rows");
+    assert!(mail["text"].as_str().unwrap().contains(&format!("/jobs/{job}")), "{mail}");
+
+    api_host.database.pass("2 hours").await?;
+    api_host.run("waybill doctor").says(4, &["PROBLEM approval"]).omits(&["PROBLEM oldest_queued"]);
+    api_host.ok(&format!("waybill job cancel {behind} --reason tests"));
+    let bob = api_host.client("bob --role approver");
+    let checksum = bob.get("/v1/jobs/pay/files").at("/checksum_to_approve");
+    api_host.ok(&format!("{} waybill job approve pay --checksum {checksum} --reason right", bob.environment()));
+    let events = "events WHERE detail #>> '{incident,check}' = 'approval'";
+    api_host.until(&format!("psql $DB -Atc \"SELECT type FROM {events}\""), "incident.closed").await?;
+    assert_eq!(api_host.count(&format!("outbox WHERE event_id IN (SELECT id FROM {events})")), 1);
     Ok(())
 }
 
@@ -131,7 +159,8 @@ async fn a_hundred_failures_from_one_cause_make_one_message_and_their_end_anothe
     api_host
         .run(&format!("{} unset WAYBILL_CONFIG; waybill notify test ops", api_host.admin.environment()))
         .says(0, &["Sent"]);
-    api_host.run("echo wrong >mail-password; waybill notify test ops").says(4, &["535"]);
+    api_host.run("echo >oauth-only; waybill notify test ops").says(4, &["no OAuth for mail"]);
+    api_host.run("rm oauth-only; echo wrong >mail-password; waybill notify test ops").says(4, &["535"]);
     api_host
         .run("sed /ca_file/d waybill.toml >other.toml; waybill notify test ops --config other.toml")
         .says(4, &["certificate"]);

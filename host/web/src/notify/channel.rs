@@ -1,8 +1,10 @@
 //! One channel of mail or chat, and its drain.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use url::Url;
 use uuid::Uuid;
@@ -11,10 +13,10 @@ use waybill_store::owed::incidents;
 use waybill_store::{ClaimedEntry, Pool, StoreError, events};
 use waybill_telemetry::log::error_chain;
 
-use super::chat;
-use super::mail::{Mailer, RefusedRecipients};
+use super::mail::{MailProgress, Mailer, RefusedRecipients};
 use super::message::Message;
 use super::settings::{ChannelKind, Notify};
+use super::{approvals, chat};
 use crate::client::http_client;
 use crate::links::ConsoleAddress;
 use crate::settings::{SettingError, protected_url, secret, secret_source};
@@ -92,9 +94,8 @@ impl Channel {
     }
 
     async fn send_directly(&self, message: &Message) -> Result<RefusedRecipients, String> {
-        match tokio::time::timeout(Duration::from_secs(2 * ANSWER_WITHIN_SECONDS), self.send(Uuid::new_v4(), message))
-            .await
-        {
+        let (within, mut progress) = (Duration::from_secs(2 * ANSWER_WITHIN_SECONDS), MailProgress::default());
+        match tokio::time::timeout(within, self.send(Uuid::new_v4(), message, &mut progress)).await {
             Ok((emission, refused)) => accepted(emission).map(|()| refused),
             Err(_) => Err("its server did not answer in time".to_owned()),
         }
@@ -113,16 +114,16 @@ impl Channel {
         Drain {
             channel: format!("notify:{}", self.name),
             pool: pool.clone(),
-            emitter: Arc::new(Sender { pool, channel: self }),
+            emitter: Arc::new(Sender { pool, channel: self, unfinished: Mutex::default() }),
             policy: DrainPolicy { max_failures: policy.max_failures.and(Some(MOST_FAILURES)), ..policy },
             settings,
             stop,
         }
     }
 
-    async fn send(&self, id: Uuid, message: &Message) -> (Emission, RefusedRecipients) {
+    async fn send(&self, id: Uuid, message: &Message, progress: &mut MailProgress) -> (Emission, RefusedRecipients) {
         match &self.receiver {
-            Receiver::Mail(mailer) => mailer.send(id, message).await,
+            Receiver::Mail(mailer) => mailer.send(id, message, progress).await,
             Receiver::Chat { client, url, document } => {
                 (post(client.post(url.clone()).json(&document(message))).await, RefusedRecipients::new())
             }
@@ -137,9 +138,14 @@ fn check_chat(settings: &Notify, table: &str) -> Result<(), SettingError> {
     Ok(())
 }
 
+/// A recipient whom the server refuses for now, while others have the mail, is tried for this long.
+const DEFERRED_FOR: Duration = Duration::from_hours(1);
+
 struct Sender {
     pool: Pool,
     channel: Arc<Channel>,
+    /// The mails that only some have got, with the time of their first try. Another host would send those people a copy.
+    unfinished: Mutex<BTreeMap<Uuid, (Instant, MailProgress)>>,
 }
 
 #[async_trait::async_trait]
@@ -155,6 +161,10 @@ impl Emitter for Sender {
 }
 
 impl Sender {
+    fn unfinished(&self) -> MutexGuard<'_, BTreeMap<Uuid, (Instant, MailProgress)>> {
+        self.unfinished.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     async fn send(&self, id: Uuid) -> Result<Emission, StoreError> {
         let (channel, event) = (&self.channel, events::of_message(&self.pool, id).await?);
         // If the beginning came after the end, its reader would take the file for undelivered, and might send it by hand.
@@ -163,9 +173,21 @@ impl Sender {
         {
             return Ok(Emission::Deferred { code: "beginning_unsent", after: Duration::from_secs(5) });
         }
-        let message =
-            Message::of(&event, &channel.console).unwrap_or_else(|| Message::test(&channel.name, &channel.console));
-        let (emission, refused) = channel.send(id, &message).await;
+        let message = approvals::request(&event, &channel.console)
+            .or_else(|| Message::of(&event, &channel.console))
+            .unwrap_or_else(|| Message::test(&channel.name, &channel.console));
+        let (since, mut progress) = self.unfinished().remove(&id).unwrap_or((Instant::now(), MailProgress::default()));
+        let (mut emission, refused) = channel.send(id, &message, &mut progress).await;
+        if matches!(emission, Emission::Published(_)) && progress.is_deferred && since.elapsed() < DEFERRED_FOR {
+            let after = since.elapsed().clamp(Duration::from_secs(5), Duration::from_mins(5));
+            emission = Emission::Deferred { code: "recipient_deferred", after };
+        }
+        if !matches!(emission, Emission::Published(_)) && !progress.served.is_empty() {
+            let mut unfinished = self.unfinished();
+            // Another host may have finished the older ones.
+            unfinished.retain(|_, (since, _)| since.elapsed() < 2 * DEFERRED_FOR);
+            unfinished.insert(id, (since, progress));
+        }
         if matches!(emission, Emission::Published(_))
             && let Err(error) = incidents::record_refused_recipients(&self.pool, &channel.name, &refused).await
         {

@@ -1,7 +1,9 @@
 //! What is said of an incident and of its end, for any channel.
 
 use waybill_operations::owed::states::{FileState, label};
+use waybill_operations::titles;
 use waybill_operations::words::{bounded, counted};
+use waybill_rules::zone::Zone;
 use waybill_store::events::Event;
 use waybill_store::owed::incidents::{Incident, IncidentFile};
 
@@ -25,7 +27,7 @@ pub(super) struct Paragraph {
     pub link: Option<String>,
 }
 
-fn paragraph(text: &str, link: Option<String>) -> Paragraph {
+pub(super) fn paragraph(text: &str, link: Option<String>) -> Paragraph {
     Paragraph { text: bounded(text, MOST_OF_A_SENTENCE), link }
 }
 
@@ -46,7 +48,8 @@ impl Message {
 
     /// `None` if the event is not about an incident.
     pub fn of(event: &Event, console: &ConsoleAddress) -> Option<Self> {
-        let (incident, why) = (event.data.incident.as_ref()?, event.data.why.as_deref().unwrap_or_default());
+        let incident = event.data.incident.as_ref()?;
+        let why = cause(incident, event.data.why.as_deref().unwrap_or_default());
         let has_ended = event.kind == "incident.closed";
         let (title, mut paragraphs) = match &incident.check {
             Some(check) => of_findings(incident, check, console),
@@ -61,6 +64,17 @@ impl Message {
         paragraphs.insert(if incident.check.is_some() { paragraphs.len() } else { 0 }, paragraph(why, None));
         paragraphs.push(paragraph("You will get one more message about this, when it has ended.", None));
         Some(Self { title, paragraphs })
+    }
+}
+
+/// `why` is the cause of an incident's first file, whose figures do not hold for the others.
+fn cause<'a>(incident: &Incident, why: &'a str) -> &'a str {
+    match incident.state.filter(|_| incident.count > 1) {
+        Some(FileState::RowsRefused) => {
+            "The partner has not accepted all rows of these files. Do not send a file again: they may have processed some of its rows."
+        }
+        Some(FileState::RowsOwed) => "Rows that these files have found are owed, and do not leave by themselves.",
+        _ => why,
     }
 }
 
@@ -89,11 +103,20 @@ fn of_findings(incident: &Incident, check: &str, console: &ConsoleAddress) -> (S
     (title, paragraphs)
 }
 
+pub(super) fn partner(file: &IncidentFile) -> String {
+    let tenant = file.tenant_name.as_ref().map(|tenant| format!(" of {}", bounded(tenant, MOST_OF_A_NAME)));
+    bounded(&file.destination_name, MOST_OF_A_NAME) + &tenant.unwrap_or_default()
+}
+
+/// What people call a delivery, such as `orders of Tuesday for acme`.
+pub(super) fn subject(file: &IncidentFile, event: &Event) -> String {
+    let zone = file.time_zone.clone().and_then(|name| Zone::try_from(name).ok()).unwrap_or_default();
+    let (created, now) = (file.created_at.unwrap_or(event.timestamp).0, event.timestamp.0);
+    let name = file.delivery_key.as_ref().map(|key| titles::name(key, created, &zone, now));
+    format!("{} for {}", bounded(name.as_deref().unwrap_or("An expected file"), MOST_OF_A_NAME), partner(file))
+}
+
 fn of_files(incident: &Incident, event: &Event, console: &ConsoleAddress) -> (String, Vec<Paragraph>) {
-    let partner = |file: &IncidentFile| {
-        let tenant = file.tenant_name.as_ref().map(|tenant| format!(" of {}", bounded(tenant, MOST_OF_A_NAME)));
-        bounded(&file.destination_name, MOST_OF_A_NAME) + &tenant.unwrap_or_default()
-    };
     let name = |file: &IncidentFile| {
         bounded(
             file.file.as_ref().or(file.delivery_key.as_ref()).map_or("An expected file", String::as_str),
@@ -101,7 +124,7 @@ fn of_files(incident: &Incident, event: &Event, console: &ConsoleAddress) -> (St
         )
     };
     let subject = match (incident.files.as_slice(), incident.destinations) {
-        ([only], _) => format!("{} for {}", name(only), partner(only)),
+        ([only], _) => subject(only, event),
         ([first, ..], 1) => format!("{} files for {}", incident.count, partner(first)),
         (_, partners) => format!("{} files for {partners} partners", incident.count),
     };
@@ -127,7 +150,7 @@ fn of_files(incident: &Incident, event: &Event, console: &ConsoleAddress) -> (St
     (format!("{subject} {}", if incident.count == 1 { one } else { several }), paragraphs)
 }
 
-fn more(incident: &Incident, listed: usize, link: Option<String>) -> Option<Paragraph> {
+pub(super) fn more(incident: &Incident, listed: usize, link: Option<String>) -> Option<Paragraph> {
     let more = (incident.count as usize).checked_sub(listed).filter(|more| *more > 0)?;
     Some(paragraph(&format!("There are {more} more."), link))
 }

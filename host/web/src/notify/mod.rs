@@ -3,6 +3,7 @@
 //! Each `[[notify]]` is a channel of the outbox with a drain of its own, so a message is sent at least once. It has names
 //! and causes, and never a value of a row. Text from outside is sent only in places that no program reads as markup.
 
+mod approvals;
 mod channel;
 mod chat;
 mod heartbeat;

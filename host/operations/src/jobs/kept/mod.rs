@@ -1,15 +1,17 @@
-//! What people do with kept files: list them, read them, see their first lines, and remove them.
+//! What people do with kept files: list them, read them, see their rows and first lines, and remove them.
 //!
 //! Nothing here checks a role or writes the audit. The gateway does both before content is read.
 
+mod comparison;
 mod excerpt;
 mod list;
 mod read;
 mod remove;
 pub(super) mod summary;
 
+pub use comparison::Comparison;
 pub use list::{KeptFiles, list};
 pub(crate) use read::open;
-pub use read::{Download, FilePreview, PreviewRequest, Previews, download, preview};
+pub use read::{Download, FilePreview, PreviewRequest, Previews, caption, download, preview};
 pub use remove::remove;
 pub use summary::{ClearText, KeptFileSummary};

@@ -1,20 +1,22 @@
-//! The content of kept files: all of one, or the first lines of each.
+//! The content of kept files: all of one, or the first rows and lines of each.
 
-use futures::StreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use waybill_rules::job::facts::Sha256;
-use waybill_rules::keeping::{KeptFile, Upload};
+use waybill_rules::job::status::Status;
+use waybill_rules::keeping::{KeptFile, RowTable, Upload};
 use waybill_store::{self as store, Pool};
 use waybill_uploads::{Content, UploadError, Uploads};
 
+use super::comparison::Comparison;
 use super::excerpt::{Encodings, Excerpt};
 use super::list::chosen;
 use super::summary::name_of_clear_text;
 use crate::action::{Input, JobRef};
 use crate::error::{OperationError, RefusalKind};
 use crate::message::Message;
-use crate::words::{at, counted};
+use crate::words::{at, counted, grouped};
 
 /// The most files of a set that one preview shows.
 const MOST_PREVIEWS: usize = 20;
@@ -56,6 +58,8 @@ pub async fn download(
 pub struct PreviewRequest {
     pub file: Option<String>,
     pub lines: usize,
+    /// The most rows of each query.
+    pub rows: usize,
     /// The name of an encoding, in place of the one that is detected.
     pub encoding: Option<String>,
 }
@@ -69,6 +73,20 @@ pub struct Previews {
     pub files: Vec<FilePreview>,
     /// How many files of the set are not shown.
     pub left_out: usize,
+    /// The rows from which exactly this file or set was built. They are kept only of a file that needs an approval, and of an
+    /// encrypted one only under `keep_clear_text`.
+    #[serde(default)]
+    pub tables: Vec<RowTable>,
+    /// Present while it awaits an approval.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub comparison: Option<Comparison>,
+}
+
+/// Such as `The first 20 of 89 rows of the query payments`.
+pub fn caption(table: &RowTable) -> String {
+    let listed = table.rows.len() as u64;
+    let first = if listed < table.total { format!("The first {} of ", grouped(listed)) } else { String::new() };
+    format!("{first}{} of the query {}", counted(table.total, "row"), table.query)
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -117,7 +135,34 @@ pub async fn preview(
             notes,
         });
     }
-    Ok(Previews { job: (&job).into(), left_out: kept.len() - files.len(), files })
+    // The rows and the total of a set belong to all its files together.
+    let whole = kept.last().filter(|_| request.file.is_none());
+    let tables = match whole.and_then(|last| last.row_tables.as_ref()).filter(|stored| !stored.removed) {
+        Some(stored) => row_tables(pool, uploads, stored, request.rows).await?,
+        None => Vec::new(),
+    };
+    let waits = job.status == Status::Queued && whole.is_some_and(|last| last.awaits_approval);
+    let comparison = if waits { Some(Comparison::read(pool, job.id).await?) } else { None };
+    Ok(Previews { job: (&job).into(), left_out: kept.len() - files.len(), files, tables, comparison })
+}
+
+async fn row_tables(
+    pool: &Pool,
+    uploads: &Uploads,
+    stored: &Upload,
+    most_rows: usize,
+) -> Result<Vec<RowTable>, OperationError> {
+    const NAME: &str = "The table of its rows";
+    let pieces = open(pool, uploads, NAME, stored).await?.stream.try_collect::<Vec<_>>().await;
+    let mut tables: Vec<RowTable> = serde_json::from_slice(&pieces.map_err(|_| damaged(NAME))?.concat())?;
+    for table in &mut tables {
+        table.rows.truncate(most_rows);
+    }
+    Ok(tables)
+}
+
+fn damaged(name: &str) -> OperationError {
+    OperationError::conflict("Damaged", Message::new(format!("{name} is missing or damaged where it was stored.")))
 }
 
 async fn excerpt(
@@ -153,10 +198,7 @@ pub(crate) async fn open(
     }
     Box::pin(uploads.read(pool, stored)).await.map_err(|error| match error {
         UploadError::Store(error) => error.into(),
-        UploadError::Lost => OperationError::conflict(
-            "Damaged",
-            Message::new(format!("{name} is missing or damaged where it was stored.")),
-        ),
+        UploadError::Lost => damaged(name),
         error => OperationError::refused(RefusalKind::Unavailable, "Unavailable", Message::new(error.to_string())),
     })
 }

@@ -27,6 +27,9 @@ pub struct KeptFileSummary {
     pub is_encrypted: bool,
     /// Its content before that. It is kept only under `keep_clear_text`.
     pub clear_text: Option<ClearText>,
+    /// The rows from which it, or its whole set, was built are kept too. A preview shows them.
+    #[serde(default)]
+    pub has_rows: bool,
     pub built_at: Timestamp,
     /// When `keep_files` lets it go. If this is null, it is kept only while its delivery needs it.
     pub kept_until: Option<Timestamp>,
@@ -74,6 +77,7 @@ impl KeptFileSummary {
                 bytes: clear.bytes,
                 sha256: clear.sha256.into(),
             }),
+            has_rows: kept.row_tables.as_ref().is_some_and(|tables| !tables.removed),
             built_at: kept.built_at.into(),
             kept_until: kept.kept_until.filter(|until| *until > now && !kept.content.removed).map(Timestamp),
             removed_at: kept.content.removed_at.map(Timestamp),

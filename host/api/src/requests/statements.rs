@@ -1,0 +1,32 @@
+//! A destination's statement for a month.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use waybill_operations::statement::{self, Statement};
+
+use crate::operation::{Context, Operation, Result};
+use crate::route::Route;
+
+/// Show the files that a destination has got in a month, with their rows, sums and approvers.
+///
+/// Resends and unknown outcomes have totals of their own. `notes` says what the totals cannot show.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShowStatement {
+    /// The destination's name or id.
+    pub destination: String,
+    /// Such as `2026-12`, or `last`. By default it is the current one.
+    pub month: Option<String>,
+    /// The zone in which the month begins and ends. By default it is the destination's.
+    pub time_zone: Option<String>,
+}
+
+impl Operation for ShowStatement {
+    type Answer = Statement;
+    const ROUTE: Route = Route::get("destination.statement", "/destinations/{destination}/statement");
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let Self { destination, month, time_zone } = self;
+        Box::pin(statement::read(&context.pool, context.tenant, &destination, month.as_deref(), time_zone)).await
+    }
+}

@@ -1,0 +1,95 @@
+//! A destination's statement for a month, as a page to print and as CSV.
+
+use maud::{Markup, html};
+use waybill_api::requests::destinations::ShowDestination;
+use waybill_api::requests::statements::ShowStatement;
+use waybill_operations::statement::{FIGURES, Statement, figures, label, remarks};
+use waybill_store::statements::{Figures, StatedArrival, StatedDelivery, StatedTotal};
+
+use crate::layout::Page;
+use crate::visit::{Result, Visit};
+use crate::widgets::table::{Cell, Table};
+
+pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
+    let (month, time_zone) = (visit.parameter("month"), visit.parameter("time_zone"));
+    let statement = visit.ask(ShowStatement { destination: typed.to_owned(), month, time_zone }).await?;
+    if visit.parameter("format").is_some() {
+        // The name stands in a header.
+        let name = statement.destination_name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+        return Ok(Page { csv: Some(statement.csv()), ..Page::new(format!("{name}-{}", statement.month), html! {}) });
+    }
+    let profile = visit.ask(ShowDestination { destination: statement.destination.to_string() }).await?;
+    let link = |months, format| {
+        let (month, zone) = (statement.month_after(months, "%Y-%m"), visit.parameter("time_zone").unwrap_or_default());
+        visit.link("", &[("month", &month), ("time_zone", &zone), ("format", format)])
+    };
+    let issued = statement.zone().at(statement.issued_at.0).strftime("%-d %B %Y, %R").to_string();
+    let body = html! {
+        (super::partner::tabs(visit, &profile, "statement"))
+        article.card.receipt.statement {
+            div.heading {
+                h1 { (statement.title()) }
+                div.buttons {
+                    a.button rel="prev" href=(link(-1, "")) { "‹ " (statement.month_after(-1, "%B")) }
+                    a.button rel="next" href=(link(1, "")) { (statement.month_after(1, "%B")) " ›" }
+                    a.button href=(link(0, "csv")) { "Download as CSV" }
+                    button.primary type="button" data-print { "Print" }
+                }
+            }
+            (totals(&statement).markup("No file has left in this month."))
+            @if !statement.notes.is_empty() { ul { @for note in &statement.notes { li { (note) } } } }
+            @if !statement.deliveries.is_empty() { h2 { "Deliveries" } (deliveries(visit, &statement).markup("")) }
+            p.faint {
+                "Issued " (issued) " for the partner " (statement.partner) ". Times are in " (statement.time_zone) ". "
+                "Files that have not left, or are known not to have arrived, are not listed."
+            }
+        }
+    };
+    Ok(Page::new(statement.title(), body))
+}
+
+fn totals(statement: &Statement) -> Table {
+    let row = |total: &StatedTotal| {
+        let ([sent, accepted, refused], arrival) = (cells(&total.figures), label(total.arrival));
+        [Cell::new(arrival, html! { b { (arrival) } }), Cell::text(&total.files.to_string()), sent, accepted, refused]
+    };
+    let [sent, accepted, refused] = FIGURES;
+    Table::new(["Total", "Files", sent, accepted, refused], statement.totals.iter().map(row))
+}
+
+fn deliveries(visit: &Visit<'_>, statement: &Statement) -> Table {
+    let zone = statement.zone();
+    let row = |one: &StatedDelivery| {
+        let ([sent, accepted, refused], totals) = (cells(&one.totals.figures), &one.totals);
+        let left = zone.at(totals.at.0).strftime("%-d %b, %R").to_string();
+        [
+            Cell::new(&left, html! { span.amount { (left) } }),
+            Cell::new(&totals.delivery_key, files(visit, one)),
+            sent,
+            accepted,
+            refused,
+            Cell::text(&totals.approved_by.join(", ")),
+        ]
+    };
+    let [sent, accepted, refused] = FIGURES;
+    Table::new(["Left", "Files", sent, accepted, refused, "Approved by"], statement.deliveries.iter().map(row))
+}
+
+fn files(visit: &Visit<'_>, one: &StatedDelivery) -> Markup {
+    let (totals, remarks) = (&one.totals, remarks(one));
+    html! {
+        a.files href=(visit.job_link(totals.job)) { @if totals.files.is_empty() { (totals.delivery_key) } @else { (totals.files.join(", ")) } }
+        @if one.arrival != StatedArrival::Delivered {
+            " " span.badge.warn[one.arrival == StatedArrival::Unknown].idle[one.arrival == StatedArrival::Resent] { (label(one.arrival)) }
+        }
+        @if !totals.references.is_empty() { small.files { (totals.references.join(", ")) } }
+        @if !remarks.is_empty() { small { (remarks) } }
+    }
+}
+
+fn cells(of: &Figures) -> [Cell; 3] {
+    figures(of).map(|[amount, rows]| {
+        let shown = html! { @if amount.is_empty() { (rows) } @else { @for part in amount.split_inclusive(" + ") { span.amount { (part) } wbr; } small { (rows) } } };
+        Cell::new(&amount, shown)
+    })
+}

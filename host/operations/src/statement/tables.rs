@@ -1,0 +1,106 @@
+//! The cells of a statement, for a page, a terminal and a spreadsheet.
+
+use waybill_store::rows::of_job::AmountSum;
+use waybill_store::statements::{Figures, StatedArrival, StatedDelivery};
+
+use super::Statement;
+use crate::csv;
+use crate::row_words::amounts;
+use crate::words::{counted, grouped};
+
+/// The headers of [`figures`].
+pub const FIGURES: [&str; 3] = ["Sent", "Accepted", "Refused"];
+
+const CSV_COLUMNS: [&str; 18] = [
+    "Partner",
+    "Destination",
+    "Left at",
+    "Delivery key",
+    "Arrival",
+    "Files",
+    "Reference",
+    "Rows",
+    "Rows accepted",
+    "Rows refused",
+    "Query",
+    "Currency",
+    "Sum sent",
+    "Sum accepted",
+    "Sum refused",
+    "Approved by",
+    "Remarks",
+    "Job",
+];
+
+pub const fn label(arrival: StatedArrival) -> &'static str {
+    match arrival {
+        StatedArrival::Delivered => "Delivered",
+        StatedArrival::Resent => "Resent",
+        StatedArrival::Unknown => "Unknown",
+    }
+}
+
+/// The amount and the number of the rows that were sent, accepted and refused. What is not known is empty.
+pub fn figures(of: &Figures) -> [[String; 2]; 3] {
+    let rows = |rows: Option<u64>| rows.map(|rows| counted(rows, "row")).unwrap_or_default();
+    [
+        [amounts(&of.sums, |sum| Some(&sum.sent)), rows(of.rows)],
+        [amounts(&of.sums, |sum| sum.accepted.as_ref()), rows(of.accepted_rows)],
+        [amounts(&of.sums, |sum| sum.refused.as_ref()), rows(of.refused_rows)],
+    ]
+}
+
+/// What is unusual about a delivery, in a few words. The statement's notes say what follows from it.
+pub fn remarks(one: &StatedDelivery) -> String {
+    let files = one.totals.files.len() as u64;
+    let part = one.files_in_set.filter(|all| files < *all && !one.totals.is_forgotten);
+    let flags = [
+        (one.totals.is_refused, "refused by the partner"),
+        (one.is_disputed && !one.totals.is_refused, "disputed"),
+        (one.may_be_twice, "may have arrived twice"),
+        (one.totals.is_forgotten, "forgotten by a restore"),
+        (one.totals.has_purged_sums, "amounts purged"),
+    ];
+    let flags = flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, words)| words.to_owned());
+    let part = part.map(|all| format!("{} of the {} files of its set", grouped(files), grouped(all)));
+    part.into_iter().chain(flags).collect::<Vec<_>>().join(", ")
+}
+
+impl Statement {
+    /// A line for each delivery and currency. Only a delivery's first line has its counts, so that every column can be added up.
+    pub fn csv(&self) -> String {
+        let zone = self.zone();
+        let line = |one: &StatedDelivery, sum: Option<&AmountSum>, is_first: bool| {
+            let (totals, figures) = (&one.totals, &one.totals.figures);
+            let count = |rows: Option<u64>| rows.filter(|_| is_first).map(|rows| rows.to_string()).unwrap_or_default();
+            let text = |text: Option<&String>| csv::field(text.map_or("", String::as_str));
+            // The database wrote these decimals, and a spreadsheet must read them as numbers.
+            let decimal = |sum: Option<&String>| sum.cloned().unwrap_or_default();
+            vec![
+                csv::field(&self.partner),
+                csv::field(&self.destination_name),
+                csv::field(&zone.rfc_3339(totals.at.0)),
+                csv::field(&totals.delivery_key),
+                csv::field(label(one.arrival)),
+                csv::field(&totals.files.join("; ")),
+                csv::field(&totals.references.join("; ")),
+                count(figures.rows),
+                count(figures.accepted_rows),
+                count(figures.refused_rows),
+                text(sum.map(|sum| &sum.query)),
+                text(sum.map(|sum| &sum.currency)),
+                decimal(sum.map(|sum| &sum.sent)),
+                decimal(sum.and_then(|sum| sum.accepted.as_ref())),
+                decimal(sum.and_then(|sum| sum.refused.as_ref())),
+                csv::field(&totals.approved_by.join("; ")),
+                csv::field(&remarks(one)),
+                csv::field(&totals.job.to_string()),
+            ]
+        };
+        let lines = self.deliveries.iter().flat_map(|one| {
+            let sums = &one.totals.figures.sums;
+            (0..sums.len().max(1)).map(move |place| line(one, sums.get(place), place == 0))
+        });
+        csv::document(&CSV_COLUMNS, lines)
+    }
+}

@@ -1,0 +1,125 @@
+//! The rows and sums of deliveries: those of a month, and those of one file beside the last ones.
+
+use std::ops::Range;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
+use time::OffsetDateTime;
+use uuid::Uuid;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+use crate::database::timestamp::Timestamp;
+use crate::rows::of_job::AmountSum;
+
+/// What some files add up to. A count is null if it is known of none of them.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Figures {
+    pub rows: Option<u64>,
+    pub accepted_rows: Option<u64>,
+    pub refused_rows: Option<u64>,
+    /// One for each query that names an amount, and each currency.
+    pub sums: Vec<AmountSum>,
+}
+
+/// The file of a delivery, or files of its set.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct DeliveryTotals {
+    pub job: Uuid,
+    pub delivery_key: String,
+    /// When the last of these files left. If it has not, or a restore has forgotten that, it is when its job was created.
+    pub at: Timestamp,
+    /// Their names.
+    pub files: Vec<String>,
+    /// The words by which the partner quotes them, such as a message id.
+    pub references: Vec<String>,
+    #[serde(flatten)]
+    pub figures: Figures,
+    pub approved_by: Vec<String>,
+    /// The partner has refused a whole file.
+    pub is_refused: bool,
+    /// A purge under `keep_rows` has removed its rows from the record, so it has no sums.
+    pub has_purged_sums: bool,
+    /// A person has recorded it after a restore, and nothing is known of its file.
+    pub is_forgotten: bool,
+}
+
+/// A job's file or set, beside the latest deliveries of its destination.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct FileComparison {
+    pub own: DeliveryTotals,
+    /// The newest first, without resends.
+    pub earlier: Vec<DeliveryTotals>,
+}
+
+pub async fn compare_with_last(pool: &Pool, job: Uuid, most: u16) -> Result<FileComparison, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::compare_with_last
+           SELECT compare_with_last($1, $2) AS "comparison!: Json<FileComparison>""#,
+        job,
+        i32::from(most)
+    );
+    Ok(run!(pool, "compare_with_last", query.fetch_one)?.0)
+}
+
+/// Each kind has a total of its own, so that no row is counted as delivered twice or without proof.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum StatedArrival {
+    Delivered,
+    /// A second copy of a file that was delivered before.
+    Resent,
+    /// It may have arrived.
+    Unknown,
+}
+
+/// The files of one delivery that left in the month, and have the same kind of arrival.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct StatedDelivery {
+    #[serde(flatten)]
+    pub totals: DeliveryTotals,
+    pub arrival: StatedArrival,
+    /// How many files its whole set has.
+    pub files_in_set: Option<u64>,
+    /// Both an original and its replacement may have arrived. They are counted once.
+    pub may_be_twice: bool,
+    /// Evidence speaks against its recorded outcome, and no person has decided on that.
+    pub is_disputed: bool,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct StatedTotal {
+    pub arrival: StatedArrival,
+    pub files: u64,
+    #[serde(flatten)]
+    pub figures: Figures,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct StatedFiles {
+    /// The oldest first.
+    pub deliveries: Vec<StatedDelivery>,
+    pub totals: Vec<StatedTotal>,
+    /// A restore or a failover may have lost commits of that time.
+    pub may_lack_files: bool,
+}
+
+/// The files that left for a destination in this time. `None` if it has more than `most` deliveries.
+pub async fn files_between(
+    pool: &Pool,
+    destination: Uuid,
+    time: Range<OffsetDateTime>,
+    most: u16,
+) -> Result<Option<StatedFiles>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::statement_of
+           SELECT statement_of($1, $2, $3, $4) AS "files: Json<StatedFiles>""#,
+        destination,
+        time.start,
+        time.end,
+        i32::from(most)
+    );
+    Ok(run!(pool, "statement_of", query.fetch_one)?.map(|files| files.0))
+}

@@ -1,0 +1,45 @@
+//! The request to approve files. It is the only message about them, because nothing has gone wrong.
+
+use waybill_operations::row_words::sums_and_rows;
+use waybill_store::events::Event;
+use waybill_store::owed::incidents::AwaitedApproval;
+
+use super::message::{Message, more, paragraph, partner, subject};
+use crate::links::ConsoleAddress;
+
+/// `None` if the event is about something else.
+pub(super) fn request(event: &Event, console: &ConsoleAddress) -> Option<Message> {
+    let incident =
+        event.data.incident.as_ref().filter(|one| event.kind == "incident.opened" && !one.approvals.is_empty())?;
+    let with_total = |text: String, one: &AwaitedApproval| match sums_and_rows(one.rows, &one.sums) {
+        Some(total) => format!("{text}: {total}"),
+        None => text,
+    };
+    let (what, first, last) = match (incident.approvals.as_slice(), incident.destinations) {
+        ([only], _) => (
+            with_total(subject(&only.file, event), only),
+            "A file is ready, and leaves once you approve it.",
+            "Look at it on its page, and approve or refuse it there. You will get no further message about this.",
+        ),
+        (all, partners) => (
+            match all.first().filter(|_| partners == 1) {
+                Some(one) => format!("{} files for {}", incident.count, partner(&one.file)),
+                None => format!("{} files for {partners} partners", incident.count),
+            },
+            "These files are ready, and each leaves once you approve it.",
+            "Look at each on its page, and approve or refuse it there. You will get no further message about these.",
+        ),
+    };
+    let line = |one: &AwaitedApproval| {
+        let file = &one.file;
+        let link = console.about(file.tenant.unwrap_or(event.data.tenant), file.destination, file.job);
+        let why = one.waits_because.as_ref().map(|why| format!(" {why}")).unwrap_or_default();
+        let command = file.job.filter(|_| link.is_none()).map(|job| format!(" (waybill job explain {job})"));
+        paragraph(&format!("{}.{why}{}", with_total(subject(file, event), one), command.unwrap_or_default()), link)
+    };
+    let mut paragraphs = vec![paragraph(first, None)];
+    paragraphs.extend(incident.approvals.iter().map(line));
+    paragraphs.extend(more(incident, incident.approvals.len(), console.page("/")));
+    paragraphs.push(paragraph(last, None));
+    Some(Message { title: paragraph(&format!("Please approve {what}"), None).text, paragraphs })
+}
