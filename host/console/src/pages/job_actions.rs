@@ -237,7 +237,7 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
             let tag = job_tag(shown.version, if to == Outcome::Completed { "Failed" } else { "Completed" });
             decision(Form::new::<decisions::CorrectJob>(&format!("Settle as {}", said(to)), json!({ "job": job.id, "attempt": attempt, "to": to, "if_match": tag })))
         }
-        Action::Replace { job, file_removed, is_unknown } => Form::new::<replacements::ReplaceJob>(if is_unknown { "Send it although it may have arrived" } else { RETRY }, json!({ "job": job.id })).reason().with(html! {
+        Action::Replace { job, file_removed, is_unknown } => Form::new::<replacements::ReplaceJob>(if is_unknown { "Resend anyway" } else { RETRY }, json!({ "job": job.id })).reason().with(html! {
             label.check { input type="checkbox" name="file_removed" required[file_removed]; (label(Input::FileRemoved)) }
             @if page.can_build_anew() { label.check { input type="checkbox" name="build_anew"; "Build the file anew with today's data, in place of the kept one" } }
             (optional("cannot_upload", "text", label(Input::CannotUpload), "Needed only if one might. If you are wrong, the partner may get the file twice."))
