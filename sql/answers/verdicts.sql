@@ -120,6 +120,7 @@ DECLARE
     pending_groups bigint;
     counted record;
     unnamed_pending bigint;
+    counts_more boolean;
     is_unexplained boolean;
     has_grown boolean;
 BEGIN
@@ -149,8 +150,9 @@ BEGIN
     counted.refused := greatest(counted.refused, now.refused_rows);
     unnamed_pending := greatest(least(counted.pending, job.row_count - counted.refused - greatest(counted.accepted, named.accepted)) - now.pending_rows, 0);
     now.pending_rows := now.pending_rows + unnamed_pending;
+    counts_more := (counted.total > job.row_count AND (whole.accepts_the_rest OR whole.accepts_rows OR counted.accepted > 0)) IS TRUE;
     now.counts_disagree := whole.refused_at IS NULL AND (
-        (counted.refused > now.refused_rows AND now.refused_groups = 0)
+        counts_more OR (counted.refused > now.refused_rows AND now.refused_groups = 0)
         OR (whole.accepts_the_rest AND named.own < job.row_count
             AND least(counted.total, counted.accepted + counted.refused + now.pending_rows) < job.row_count) IS TRUE);
     -- A bank may accept a file at first sight and refuse it later. But a refusal after the rows were decided may be about a
@@ -158,13 +160,19 @@ BEGIN
     now.was_accepted := whole.accepted_at IS NOT NULL;
     now.is_disputed := whole.refused_at IS NOT NULL
                        AND (whole.is_partly OR whole.accepts_rows OR whole.accepts_unnamed_rows
-                            OR (now.was_accepted AND (whole.accepted_at >= whole.refused_at OR job.replaces_job_id IS NOT NULL)));
+                            OR (now.was_accepted AND (whole.accepted_at >= whole.refused_at OR job.replaces_job_id IS NOT NULL)))
+                       -- An answer that counts more accepted rows than its refusals leave has accepted one of those too.
+                       OR EXISTS (SELECT FROM public.parts_of_job(of_job),
+                                       LATERAL (SELECT count(DISTINCT row_digest) AS refusals FROM public.answer_rows
+                                                WHERE part_id = (part).id AND result = 'refused' AND NOT is_group) AS own
+                                  WHERE own.refusals > 0 AND (part).counted_accepted > 0
+                                    AND (part).counted_accepted + own.refusals > greatest(job.row_count, (part).counted_rows));
     -- "Partly" without a named row leaves open which rows are meant. So do a group that is not accepted, and a refused stranger.
     is_unexplained := whole.is_partly AND now.refused_rows + now.pending_rows = 0 AND (whole.accepted_at > whole.partly_until) IS NOT TRUE
                       AND (named.accepted = 0 OR named.accepted < job.row_count) IS TRUE;
     now.accepts_the_rest := (whole.accepts_the_rest OR counted.accepted = job.row_count) IS TRUE AND whole.refused_at IS NULL
                             AND now.refused_groups + pending_groups + unnamed_pending + named.refused_strangers = 0
-                            AND NOT is_unexplained AND NOT now.counts_disagree;
+                            AND NOT is_unexplained AND NOT now.counts_disagree AND NOT now.is_disputed;
     now.result := CASE
         WHEN now.is_disputed THEN 'partly_accepted'
         WHEN whole.refused_at IS NOT NULL THEN 'refused'
@@ -176,7 +184,7 @@ BEGIN
         ELSE 'received' END;
     now.accepted_rows := CASE
         WHEN now.result = 'refused' THEN 0
-        WHEN now.is_disputed THEN NULL
+        WHEN now.is_disputed OR counts_more THEN NULL
         WHEN now.accepts_the_rest AND job.row_count IS NOT NULL THEN greatest(job.row_count - now.refused_rows - now.pending_rows, 0)
         WHEN counted.accepted IS NOT NULL THEN greatest(least(greatest(counted.accepted, named.accepted), job.row_count - counted.refused), 0)
         WHEN now.accepts_the_rest OR (named.accepted = 0 AND (now.refused_groups > 0 OR whole.is_partly OR now.counts_disagree)) THEN NULL

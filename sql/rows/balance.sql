@@ -9,7 +9,14 @@ BEGIN
         LEFT JOIN LATERAL (SELECT own.batch_id, own.position, own.digest FROM row_entries AS own WHERE own.key = one.key AND is_current LIMIT 1) AS entry ON true),
     file AS (
         SELECT batch.id, batch.built_at, (carrier.job).id AS job, (carrier.job).created_at, coalesce(carrier.positions, '{[0,)}') AS positions,
-               answers.refused_rows > 0 AS has_refusals, CASE
+               answers.refused_rows > 0 AS has_refusals,
+               -- Any row that the partner has not named may be among those that they lack.
+               answers.result = 'partly_accepted' AND NOT answers.accepts_the_rest
+                   AND (answers.counts_disagree OR answers.refused_groups > 0 OR answers.refused_rows = 0) AS has_unnamed_refusals,
+               CASE WHEN answers.result IN ('partly_accepted', 'refused') THEN EXISTS (
+                   SELECT FROM problems WHERE tenant_id = (carrier.job).tenant_id AND delivery_key = owed_key(carrier.job) AND closed_as = 'dismissed'
+                                          AND state IN ('rows_refused', 'contradicted') AND problems.raised_at >= answers.raised_at) END AS is_given_up,
+               CASE
                    WHEN batch.kind = 'skip' THEN CASE WHEN batch.built_at IS NULL THEN 'owed' ELSE 'written_off' END
                    WHEN fate = 'pending' THEN 'on_its_way'
                    WHEN fate = 'in_doubt' OR answers.is_disputed THEN 'in_doubt'
@@ -30,7 +37,12 @@ BEGIN
         FROM file)
     SELECT found.place,
            CASE WHEN has_refusals AND EXISTS (SELECT FROM findings_about(found.key) WHERE result = 'refused' OFFSET 0)
-                     AND (verdict_of_row(part.job, found.key)).result = 'refused' THEN 'refused'
+                     AND (verdict_of_row(part.job, found.key)).result = 'refused'
+                    THEN CASE WHEN (verdict_of_row(part.job, found.key)).is_disputed THEN 'in_doubt' WHEN is_given_up THEN 'written_off' ELSE 'refused' END
+                WHEN part.standing = 'refused' AND is_given_up THEN 'written_off'
+                WHEN part.standing = 'delivered' AND has_unnamed_refusals
+                     AND NOT EXISTS (SELECT FROM findings_about(found.key) AS said JOIN answer_parts AS tied ON tied.id = said.part_id
+                                     WHERE said.result = 'accepted' AND tied.job_id = part.job OFFSET 0) THEN 'in_doubt'
                 WHEN found.batch_id IS NOT NULL THEN coalesce(part.standing, 'owed') END,
            found.digest, part.built_at, part.job
     FROM found LEFT JOIN part ON part.id = found.batch_id AND found.position <@ own_positions;

@@ -26,8 +26,8 @@ BEGIN
             SELECT query, currency, count(*) AS rows, sum(amount)::text AS sent,
                    (sum(amount) FILTER (WHERE verdict = 'accepted'))::text AS accepted, (sum(amount) FILTER (WHERE verdict = 'refused'))::text AS refused
             FROM (SELECT DISTINCT ON (own.batch_id, own.position) known.query, own.currency, own.amount, CASE
-                      WHEN answers.job_id IS NULL THEN NULL
-                      WHEN answers.result = 'refused' OR answers.is_disputed THEN 'refused'
+                      WHEN answers.job_id IS NULL OR answers.is_disputed OR answers.disputed_rows > 0 THEN NULL
+                      WHEN answers.result = 'refused' THEN 'refused'
                       -- This is verdict_of_row, without reading the job's answers again for each row.
                       ELSE coalesce((SELECT max(result) FILTER (WHERE result <> 'received' OR answers.pending_rows > 0) FROM (
                                          SELECT result FROM findings_about(own.key) WHERE part_id + 0 = ANY (tied.parts) AND NOT is_group
@@ -42,7 +42,7 @@ BEGIN
                   WHERE batch.built_at IS NOT NULL ORDER BY own.batch_id, own.position, verdict DESC NULLS LAST) AS judged
             GROUP BY query, currency) AS total);
 END $$;
-COMMENT ON FUNCTION sums_of IS 'The exact sums of the rows in these jobs'' files, and of those that the partner has accepted and refused.';
+COMMENT ON FUNCTION sums_of IS 'The exact sums of the rows in these jobs'' files, and of those that the partner has accepted and refused, unless their answers about a file disagree.';
 REVOKE ALL ON FUNCTION sums_of FROM PUBLIC;
 
 CREATE FUNCTION owed_at(destination uuid) RETURNS TABLE (query text, batch bigint, why text, words text[], cause text) LANGUAGE sql STABLE AS $$

@@ -1,7 +1,8 @@
 """Receives mail on loopback with aiosmtpd, reads it with Python's own parser, and prints a JSON line for each.
 
 It asks for STARTTLS with the key and certificate in mail.pem, and for the login waybill with the password "open sesame".
-It has no mailbox whose name begins with "gone". While the file oauth-only exists, it offers no login with a password.
+It has no mailbox whose name begins with "gone", and refuses "grey" the first time.
+While the file oauth-only exists, it offers no login with a password.
 """
 
 import email
@@ -22,6 +23,8 @@ def tell(**line):
 
 
 class Handler:
+    knows_grey = False
+
     async def handle_EHLO(self, _server, session, _envelope, name, replies):
         session.host_name = name
         if Path("oauth-only").exists():
@@ -31,6 +34,9 @@ class Handler:
     async def handle_RCPT(self, _server, _session, envelope, address, _options):
         if address.startswith("gone"):
             return "550 No such mailbox"
+        if address.startswith("grey") and not self.knows_grey:
+            self.knows_grey = True
+            return "451 Try again later"
         envelope.rcpt_tos.append(address)
         return "250 OK"
 

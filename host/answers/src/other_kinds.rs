@@ -39,7 +39,9 @@ pub(crate) async fn why_it_matters(
 }
 
 fn words_in(text: &str) -> Vec<String> {
-    let values = text.split(|character: char| character.is_control() || SEPARATORS.contains(character));
+    let between = |marks: &'static str| text.split(move |one: char| one.is_control() || marks.contains(one));
+    // A key may have a separator of another format in it, so each format's own values are tried too.
+    let values = [SEPARATORS, "<>", "\"", "'", "*~", ",", ";", "|"].into_iter().flat_map(between);
     let words = values.flat_map(|value| value.split([' ', '/']).chain([value.trim()]));
     let is_telling = |word: &&str| {
         let shortest = if word.bytes().all(|byte| byte.is_ascii_digit()) { SHORTEST_NUMBER } else { SHORTEST_WORD };

@@ -150,7 +150,7 @@ impl Recorder<'_> {
     fn convert(&mut self, finding: Finding) -> RecordedFinding {
         let Finding { delivery, subject, code, result, reason } = finding;
         let counted = match subject {
-            // Where the builder joins rows, the partner rightly counts fewer than the file had.
+            // Where the builder joins or splits rows, the partner rightly counts another number than the file had.
             Subject::Total(rows) | Subject::Count(rows) if !self.visit.served.bundle.manifest.merges_rows() => {
                 Some(rows)
             }

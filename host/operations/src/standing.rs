@@ -11,7 +11,7 @@ use crate::words::{at, counted, grouped};
 
 /// Why the refused rows of a file from before a restore are not released together, and what to do instead.
 pub(crate) const AFTER_A_LOSS: &str = "The database has lost commits since this file left, so its refused rows may have left again \
-    already. Ask the partner which of them they still lack, release those by their keys, and dismiss this job.";
+    already. Ask the partner which of them they still lack, resend those by their keys, and give this job up.";
 
 /// What the answers say of some jobs, and of all files of their sets.
 #[derive(Debug, Default)]
@@ -175,7 +175,7 @@ pub(crate) fn remarks(standing: &Standing) -> Vec<String> {
         remarks.push(format!("The partner refused {groups} of rows, without naming those rows."));
     }
     if standing.counts_disagree {
-        remarks.push("They count fewer rows than the file had, or more refusals than they name, so the rows that they do not name stay open.".to_owned());
+        remarks.push("They count more or fewer rows than the file had, or more refusals than they name, so the rows that they do not name stay open.".to_owned());
     }
     if standing.is_disputed {
         remarks

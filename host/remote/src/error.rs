@@ -115,11 +115,19 @@ fn status_suffix(code: Option<u32>) -> String {
     code.map_or_else(String::new, |code| format!(" with status {code}"))
 }
 
+fn not_reached(why: &str) -> String {
+    if why.contains(crate::transport::asked_wait::ASKED_TO_WAIT) {
+        format!("is left alone for now: {why}")
+    } else {
+        format!("cannot be reached: {why}; check the address in destinations.toml and the network")
+    }
+}
+
 /// Why no session could be opened. Nothing was written at the partner's server.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectError {
     /// The failure may be temporary, so the caller can try again later.
-    #[error("{server} cannot be reached: {why}; check the address in destinations.toml and the network")]
+    #[error("{server} {}", not_reached(why))]
     Unreachable { server: String, why: String },
     /// The server's key is not pinned.
     #[error(

@@ -13,6 +13,8 @@ use crate::text::{self, NotText};
 /// The dates are stored with each schedule, and given to each call of a plugin.
 const MOST_DAYS: usize = 2000;
 const TOO_MANY: &str = "a calendar can have at most 2000 days off; remove those of past years";
+const A_RANGE: &str =
+    "this line seems to have a range of days; give each day off a line of its own, and put # before a comment";
 
 /// Returns each day off as `2026-12-25`, or as `12-25` for every year.
 pub fn days_off(bytes: Vec<u8>) -> Result<BTreeSet<String>, NotText> {
@@ -45,14 +47,19 @@ fn of_line(line: &str, may_be_header: bool) -> Result<Option<String>, &'static s
         && line
             .split(|one: char| !one.is_ascii_digit())
             .all(|number| number.is_empty() || (number.len() == 4 && number.starts_with("20")));
+    let is_range = |word: &str| {
+        ["..", "–", "—", "/"]
+            .iter()
+            .filter_map(|joint| word.split_once(joint))
+            .any(|(first, last)| date(first).or(date(last)).is_some())
+    };
     match dates.len() {
+        0 if words.clone().any(is_range) => Err(A_RANGE),
         0 if is_header || words.count() == 0 => Ok(None),
         0 => Err(
             "this line has no valid date; write 2026-12-25, 25.12.2026, or 12-25 for every year, and put # before a comment",
         ),
-        1 if dates.iter().any(|day| has_range(line, day)) => Err(
-            "this line seems to have a range of days; give each day off a line of its own, and put # before a comment",
-        ),
+        1 if dates.iter().any(|day| has_range(line, day)) => Err(A_RANGE),
         1 => Ok(dates.into_iter().next()),
         _ => Err("this line has several dates; give each day off a line of its own, and remove other dates"),
     }
@@ -198,6 +205,7 @@ mod tests {
             (b"2027-12-24 - 2027-12-26", "line 1: this line has several dates"),
             (b"24.12. - 26.12.2027", "line 1: this line seems to have a range"),
             (b"24.12.;26.12.2027;Weihnachten", "line 1: this line seems to have a range"),
+            (b"2027-12-24..2027-12-31", "line 1: this line seems to have a range"),
             (b"2027-12-24 to 26", "line 1: this line seems to have a range"),
             (b"2027-12-24 -26", "line 1: this line seems to have a range"),
             (b"2027-12-31 bis 2. Januar", "line 1: this line seems to have a range"),

@@ -72,13 +72,23 @@ pub fn judge_members(
     overwrites: bool,
 ) -> Option<SmallExport> {
     let percent = contract.min_percent.filter(|_| contract.small != Some(SmallExportRule::Deliver));
+    // A member without a history may have been renamed. It is compared with the smallest of those whose names are gone.
+    let gone =
+        last.iter().filter(|(name, rows)| **rows > 0 && !sizes.contains_key(*name)).min_by_key(|(_, rows)| **rows);
     let sentences = sizes.iter().filter_map(|(name, &rows)| {
-let before = *last.get(name).filter(|before| **before > 0)?;
-match (rows, contract.empty) {
-(0, Some(SmallExportRule::Deliver)) => None,
-(0, rule) if overwrites || rule == Some(SmallExportRule::Wait) => Some(format!("The member {name} is empty, and had {before} rows when it was delivered last.")),
-_ => percent.filter(|percent| u128::from(rows) * 100 < u128::from(before) * u128::from(*percent)).map(|percent| format!("The member {name} has {rows} rows, less than {percent} % of the {before} that were delivered last.")),
-} });
+        let (earlier, &before) = last.get_key_value(name).or(gone).filter(|(_, before)| **before > 0)?;
+        let then = if earlier == name { "delivered last".to_owned() } else { format!("delivered last, as {earlier}") };
+        let is_small = |percent: &_| u128::from(rows) * 100 < u128::from(before) * u128::from(*percent);
+        match (rows, contract.empty) {
+            (0, Some(SmallExportRule::Deliver)) => None,
+            (0, rule) if overwrites || rule == Some(SmallExportRule::Wait) => {
+                Some(format!("The member {name} is empty, and had {before} rows when it was {then}."))
+            }
+            _ => percent.filter(is_small).map(|percent| {
+                format!("The member {name} has {rows} rows, less than {percent} % of the {before} that were {then}.")
+            }),
+        }
+    });
     let why = sentences.reduce(|all, next| format!("{all} {next}"))?;
     Some(SmallExport { size: sizes.values().sum(), skip: false, why, approved_by: None })
 }

@@ -103,7 +103,7 @@ impl Walk {
                 if matches!(element, Element::Envelope) {
                     self.note_namespaces(tag);
                     if matches!(tag.local_name().as_ref(), b"RtrInf" | b"RtrRsnInf") {
-                        return Err("the bank returns a payment here, in a message that is no pain.002: look the payment up in the file, and release its row if it is to be paid again".into());
+                        return Err("the bank returns a payment here, in a message that is no pain.002: look the payment up in the file, and have its row resent if it is to be paid again".into());
                     }
                 }
                 self.open.push(element);

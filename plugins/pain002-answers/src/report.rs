@@ -89,6 +89,9 @@ pub struct Report {
     /// The id of the first block, and whether another id has followed.
     first_block: Option<String>,
     has_several_blocks: bool,
+    /// The number of payments in the block that is known to be our file's only one.
+    count_of_only_block: Option<Word>,
+    listed_payments: u64,
     /// A block whose status is the file's, unless the report turns out to have another block.
     held: Option<Statement>,
     block_counts: BlockCounts,
@@ -104,6 +107,8 @@ impl Report {
             payment: Statement::default(),
             first_block: None,
             has_several_blocks: false,
+            count_of_only_block: None,
+            listed_payments: 0,
             held: None,
             block_counts: BlockCounts::default(),
             has_findings: false,
@@ -173,7 +178,9 @@ impl Report {
             counts = std::mem::take(&mut self.block_counts).into_counts(accepts_the_rest && !has_all_blocks);
         }
         let by_status = counts.iter().map(|count| Count::with_result(&count.payments, &count.status));
-        for count in self.file.count.iter().map(Count::total).chain(by_status) {
+        // A bank that repeats a block for each of its payments may count only that payment in it.
+        let of_block = self.count_of_only_block.as_ref().filter(|count| number(count) >= Some(self.listed_payments));
+        for count in self.file.count.as_ref().or(of_block).map(Count::total).into_iter().chain(by_status) {
             let delivery = self.delivery()?;
             findings.count(Count {
                 escaping: delivery.escaping().unwrap_or(Escaping::Plain),
@@ -183,9 +190,13 @@ impl Report {
         Ok(())
     }
 
+    fn is_the_only_block(&self, id: &str) -> Result<bool, Failure> {
+        Ok(self.options.one_block || self.delivery()?.word.text() == id)
+    }
+
     /// True if this block's status is the file's, unless the report has another block.
     fn decides_the_file(&self, block: &Statement, id: &str) -> Result<bool, Failure> {
-        let is_the_one = self.options.one_block || self.delivery()?.word.text() == id;
+        let is_the_one = self.is_the_only_block(id)?;
         let covers_the_file = self.file.count().zip(block.count()).map_or(is_the_one, |(all, own)| all == own);
         if is_the_one && self.file.status.is_none() {
             return Ok(covers_the_file);
@@ -210,6 +221,7 @@ impl Report {
         let reasons = if payment.reasons.is_empty() && is_as_above { &above.reasons } else { &payment.reasons };
         self.report(Finding::row([&id.word], &status.word), Some(id), reasons, findings)?;
         self.block.listed += 1;
+        self.listed_payments += 1;
         self.has_findings = true;
         Ok(())
     }
@@ -229,6 +241,8 @@ impl Report {
         }
         self.block_counts.add(&id, counts);
         self.has_several_blocks |= *self.first_block.get_or_insert_with(|| id.clone()) != id;
+        let is_alone = !self.has_several_blocks && self.is_the_only_block(&id)?;
+        self.count_of_only_block = block.count.clone().or(self.count_of_only_block.take()).filter(|_| is_alone);
         // Some banks repeat a block for each of its payments. If its status changes meanwhile, none is the file's.
         let status = |one: &Statement| one.status.as_ref().map(|status| status.word.text().into_owned());
         self.has_several_blocks |= self.held.as_ref().is_some_and(|held| status(held) != status(&block));

@@ -137,6 +137,8 @@ fn each_payment_is_in_one_count() {
         ("PART", "", &[("A", "ACCP", ""), ("B", "PART", "1=RJCT")], ""),
         ("PART", "<OrgnlNbOfTxs>4</OrgnlNbOfTxs>", &[("A", "ACCP", ""), ("B", "RJCT", "")], "4, 2 ACCP, 2 RJCT"),
         ("PART", &per_status, &[("A", "PDNG", "")], "3 PDNG"),
+        ("ACCP", "", &[("M", "ACCP", "1=ACCP 2=ACCP")], "2"),
+        ("ACCP", "", &[("M", "ACCP", "1=ACCP"), ("B", "ACCP", "3=ACCP")], ""),
     ] {
         let file = report(status, blocks).replace("</GrpSts>", &format!("</GrpSts>{of_file}"));
         let found = read_answer::<Pain002>(file, &[]).unwrap().unwrap();

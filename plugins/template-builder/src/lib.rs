@@ -35,7 +35,7 @@ mod sorting;
 mod tests;
 
 use minijinja::value::Kwargs;
-use minijinja::{Environment, UndefinedBehavior, Value, context};
+use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value, context};
 use waybill_guest::table::{Charset, Spelling};
 use waybill_guest::{Builder, Built, Calendar, Declaration, Failure, Job, Output};
 
@@ -93,8 +93,11 @@ impl Builder for TemplateBuilder {
         // A query that failed looks to the template like one that ended.
         let rows = queries.rows_read()?;
         rendered.map_err(|error| {
+            if has_unknown_name(&error) {
+                return Failure::Invalid(described(&error));
+            }
             let place = queries.place().unwrap_or_else(|| format!("while writing line {}", lines.number()));
-            format!("{place}: {}", described(&error))
+            Failure::from(format!("{place}: {}", described(&error)))
         })?;
         lines.finish()?;
         match reference.word() {
@@ -131,6 +134,13 @@ fn environment(format: Format, calendar: Calendar) -> Environment<'static> {
     checks::add(&mut environment);
     dates::add(&mut environment, calendar);
     environment
+}
+
+/// True if the fault is the template's, and no row's. An undefined value alone may come from a row, as in `codes[row.country]`.
+fn has_unknown_name(error: &minijinja::Error) -> bool {
+    let is_undefined = error.kind() == ErrorKind::UndefinedError || described(error).contains("there is no such value");
+    matches!(error.kind(), ErrorKind::UnknownFilter | ErrorKind::UnknownFunction | ErrorKind::UnknownTest)
+        || (is_undefined && row::HAS_MISSED_A_COLUMN.get())
 }
 
 fn described(error: &minijinja::Error) -> String {

@@ -1,11 +1,17 @@
 //! One row as a template's value: a map from the names of its columns, which all rows of a query share.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use minijinja::Value;
 use minijinja::value::{Enumerator, Object};
 use waybill_guest::Column;
+
+thread_local! {
+    /// True once the template has asked a row for a column that it does not have.
+    pub static HAS_MISSED_A_COLUMN: Cell<bool> = const { Cell::new(false) };
+}
 
 /// The place of each name in a row. Of two columns with one name, the later one counts.
 #[derive(Debug, Clone)]
@@ -33,7 +39,11 @@ impl Object for Row {
     }
 
     fn get_value_by_str(self: &Arc<Self>, key: &str) -> Option<Value> {
-        self.values.get(*self.places.0.get(key)?).cloned()
+        let place = self.places.0.get(key);
+        if place.is_none() {
+            HAS_MISSED_A_COLUMN.set(true);
+        }
+        self.values.get(*place?).cloned()
     }
 
     fn enumerate(self: &Arc<Self>) -> Enumerator {

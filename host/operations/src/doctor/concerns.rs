@@ -15,11 +15,11 @@ const ADVICE: [(&str, &str); 18] = [
     ),
     (
         "contradiction",
-        "Read `waybill job explain`, and ask the partner. Then correct the record, or use `waybill job dismiss` if it is right.",
+        "Read `waybill job explain`, and ask the partner. If the record is wrong, correct it with `waybill job settle --anyway`. If it is right, `waybill job give-up` closes the problem.",
     ),
     (
         "rows_refused",
-        "The partner has accepted the other rows, so do not send these files again. `waybill job answers` lists the refused rows, and `waybill job explain` says how to send only those.",
+        "The partner may have processed some of the rows, so do not send these files again. `waybill job answers` lists what they have said, and `waybill job explain` says how to send only what they lack.",
     ),
     (
         "missing_file",
@@ -45,14 +45,14 @@ const ADVICE: [(&str, &str); 18] = [
         "The partner has not decided on these files within the agreed period. Ask them. The finding ends with their decision, or after a week.",
     ),
     ("order_blocked", "Later jobs wait for these. Settle or replace them, or use `waybill job give-up`."),
-    ("serial_held", "After a restore, state the last number with `waybill destination serial --last`."),
+    ("serial_held", "After a restore, state the last number with `waybill partner serial --last`."),
     (
         "rows_held",
-        "The record may lack these rows, so the destination's jobs wait. Get their keys from the partner, add them with `waybill row skip DESTINATION --keys FILE`, then run `waybill row confirm DESTINATION --reason WORDS`.",
+        "The record may lack these rows, so the destination's jobs wait. Get their keys from the partner, add them with `waybill row skip DESTINATION --keys FILE`, then run `waybill partner resume DESTINATION --rows-complete --reason WORDS`.",
     ),
     (
         "standing_order_held",
-        "After a restore, these replace nothing until you give them again with `waybill destination standing-order --times`.",
+        "After a restore, these replace nothing until you give them again with `waybill job retry --destination NAME --automatically`.",
     ),
     (
         "unknown_file",
@@ -62,7 +62,7 @@ const ADVICE: [(&str, &str); 18] = [
         "name_taken",
         "These jobs have waited for over an hour for their file's name. Ask the partner to take or remove our previous file, and they leave by themselves.",
     ),
-    ("schedule_stuck", "`waybill schedule list` says what is wrong."),
+    ("schedule_stuck", "`waybill partner show` says what is wrong."),
 ];
 
 /// The findings of each check keep the order of the concerns, which is the newest first.

@@ -14,7 +14,7 @@ use crate::message::Message;
 use crate::standing::{AFTER_A_LOSS, has_accepted, has_all_rows_accepted};
 
 const WITHOUT_KEYS: &str = "Correct the refused rows, and send only those in a new job. If the query withholds rows that have left, \
-                            release them by their keys first. Then dismiss this job. `waybill job answers` lists what the partner has said of them.";
+                            resend them by their keys first. Then give this job up. `waybill job answers` lists what the partner has said of them.";
 
 /// The steps of a Completed job.
 pub(super) fn steps(job: &Job, partner: &PartnerSide) -> Vec<Step> {
@@ -28,25 +28,25 @@ pub(super) fn remedy(job: &Job, partner: &PartnerSide) -> Option<Step> {
     match &partner.standing {
         Some(standing) if standing.has_rows_to_release => Some(Step::new(
             Action::ReleaseRefusedRows { job: job.into(), destination: job.destination },
-            "Correct the data of the refused rows, then release them. Exactly those leave again, with the next file whose \
+            "Correct the data of the refused rows, then retry them. Exactly those leave again, with the next file whose \
              query returns them. `waybill job answers` lists them with the partner's reasons.",
         )),
         Some(standing) if standing.is_disputed => Some(Step::elsewhere(
             "Ask the partner what they have processed, because their answers disagree. Send nothing again until you know. \
-             Then send only what they lack, and dismiss this job.",
+             Then send only what they lack, and give this job up.",
         )),
         Some(standing) if standing.may_have_left_again => Some(Step::elsewhere(AFTER_A_LOSS)),
         Some(standing) if has_all_rows_accepted(standing) => {
             Some(Step::elsewhere("Ask the partner what they lack. They have all rows, so send none of them again."))
         }
         Some(standing) if standing.counts_disagree && standing.needs_person => Some(Step::elsewhere(
-            "Ask the partner which rows they lack, release those by their keys, and dismiss this job. If the builder joins several rows \
-             into one record, set `merges_rows = true` under [builder], so that the counts are not compared.",
+            "Ask the partner what they have processed, resend the rows that they lack by their keys, and give this job up. If the builder does not write \
+             one record for each row, set `merges_rows = true` under [builder], so that the counts are not compared.",
         )),
         Some(standing) if standing.shows_no_acceptance && standing.refused_groups > 0 && standing.needs_person => {
-            Some(Step::elsewhere(format!(
-                "Ask the partner whether they have taken any of it. If they have taken nothing, correct the data and release all rows: \
-             `waybill row release --job {} --anyway --reason WHY`. Otherwise send only what they lack, and dismiss this job.",
+            Some(Step::elsewhere(&format!(
+                "Ask the partner whether they have taken any of it. If they have taken nothing, correct the data and resend all rows: \
+             `waybill row resend --job {} --anyway --reason WHY`. Otherwise send only what they lack, and give this job up.",
                 job.id
             )))
         }
@@ -88,7 +88,7 @@ pub(crate) fn refusal(job: &Job, family: &Family) -> OperationError {
     let partner = PartnerSide { standing, ..PartnerSide::default() };
     let message = match remedy(job, &partner).filter(|_| job.status == Status::Completed) {
         Some(Step { action: Some(action), .. }) => {
-            message.text("Correct the data of the refused rows, then release them: ").action(action)
+            message.text("Correct the data of the refused rows, then retry them: ").action(action)
         }
         Some(step) => message.text(step.instruction),
         None => message.text("See what has become of the others: ").action(Action::Explain(job.into())),

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
+use waybill_store::answers::summaries::Standing;
 use waybill_store::order::{self, TurnRelease};
 use waybill_store::owed::problems::{self, FileState};
 use waybill_store::rows::decisions::{self, RowsDecision};
@@ -73,8 +74,9 @@ pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Res
     let given_up = GivenUp { job, dry_run: request.dry_run, decision, rows: rows_at_stake(&found) };
     let mut effect = decision.map(|decision| effect(&found, decision)).unwrap_or_default();
     if decision.is_some() && conditions.set.is_some_and(|set| set.has_begun) && found.job.status != Status::Completed {
-        effect += " The rows in the set's files that did arrive count as sent. If the partner discards a partial set, release them too, with `waybill row release --job`.";
+        effect += " The rows in the set's files that did arrive count as sent. If the partner discards a partial set, let them leave again too, with `waybill row resend --job`.";
     }
+    effect += unexplained(found.family.standing(&found.job).as_ref());
     if request.dry_run {
         return Ok((given_up, format!("Nothing was changed. This would give the delivery up.{effect}")));
     }
@@ -184,9 +186,19 @@ fn subject(found: &Record) -> String {
 
 fn question(found: &Record) -> Message {
     Message::new(format!(
-        "Nothing was changed. Is the partner still owed {}? Rows that are `owed` go into the next file. Rows that are `written-off` go into none, as when they were paid by hand. Rows that are `held` wait until their values change.",
-        subject(found)
+        "Nothing was changed. Is the partner still owed {}? Rows that are `owed` go into the next file. Rows that are `written-off` go into none, as when they were paid by hand. Rows that are `held` wait until their values change.{}",
+        subject(found),
+        unexplained(found.family.standing(&found.job).as_ref())
     ))
+}
+
+/// What giving up means for refusals that the partner has not named. It is empty, or begins with a blank.
+pub fn unexplained(standing: Option<&Standing>) -> &'static str {
+    if standing.is_some_and(|standing| standing.counts_disagree || standing.refused_groups > 0) {
+        " The partner may lack further rows that they have not named. Those stay unexplained: they go into no later file, nothing reminds you of them once the delivery is given up, and the balance counts them as in doubt. Ask the partner, and send what they lack with `waybill row resend`."
+    } else {
+        ""
+    }
 }
 
 fn effect(found: &Record, decision: RowsDecision) -> String {

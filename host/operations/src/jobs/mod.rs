@@ -30,7 +30,7 @@ pub use correct::{correct, correction_consequence};
 pub use create::{CreateRequest, check_key, create};
 pub use decision::{DecisionRequest, PendingDecision, prepare_decision};
 pub use edit::{EditRequest, StartTime, edit};
-pub use give_up::{GiveUpRequest, GivenUp, give_up, serial_after, undecided_rows};
+pub use give_up::{GiveUpRequest, GivenUp, give_up, serial_after, undecided_rows, unexplained};
 pub use held::{NamesFound, look_for_held, require_released};
 pub use look::request_look;
 pub use naming::{Named, named, resolve};

@@ -12,10 +12,12 @@ use tokio::time::Instant;
 use super::offer::BadRow;
 use super::stream::Filtering;
 use crate::destination::spooled_query::SpooledQuery;
-use crate::sandbox::call_error::CallError;
+use crate::sandbox::call_error::{CallError, FailureKind};
 
 /// A build may have this many new bad rows, or a tenth of its rows if that is more.
 const ALWAYS_ALLOWED: u64 = 10;
+/// The same for a build that has no good row.
+const ALLOWED_WITHOUT_GOOD_ROWS: u64 = 2;
 const MOST_BAD_ROWS: u64 = 1000;
 /// The time for naming the bad rows of a build that fails anyway.
 const NAMING_WITHIN: Duration = Duration::from_secs(20);
@@ -53,8 +55,8 @@ impl<T, F: Future<Output = Result<T, CallError>>, B: Fn(VecDeque<Range<u64>>) ->
         } else {
             None
         };
-        // If many rows are bad and none is good, the fault is likelier in the builder or its settings.
-        let are_at_fault = found.has_good_rows || count <= known + ALWAYS_ALLOWED;
+        // If several rows are bad and none is good, the fault is likelier in the builder or its settings.
+        let are_at_fault = found.has_good_rows || count <= known + ALLOWED_WITHOUT_GOOD_ROWS;
         let are_left_out = matches!(rest, Some(Ok(_))) && are_at_fault;
         // Named rows count as known next time, so a build that holds rows names no more than its share.
         if are_at_fault && (found.is_complete || !holds) {
@@ -115,8 +117,12 @@ impl<T, F: Future<Output = Result<T, CallError>>, B: Fn(VecDeque<Range<u64>>) ->
     }
 }
 
-const fn may_be_a_row(error: &CallError) -> bool {
-    matches!(error, CallError::Failed { .. } | CallError::Trapped { .. })
+/// False also if the builder calls one of its settings invalid, as it does for a template with an unknown name.
+fn may_be_a_row(error: &CallError) -> bool {
+    match error {
+        CallError::Failed { kind: FailureKind::Invalid, text } => !text.starts_with("the setting "),
+        other => matches!(other, CallError::Failed { .. } | CallError::Trapped { .. }),
+    }
 }
 
 fn all_but(bad: &[(u64, CallError)]) -> VecDeque<Range<u64>> {

@@ -17,6 +17,8 @@ pub(crate) const SHORT_WAIT: Duration = Duration::from_secs(3);
 /// A longer wait is taken for a mistake, and the server is asked again after this time.
 const LONGEST_WAIT: Duration = Duration::from_hours(24);
 
+pub(crate) const ASKED_TO_WAIT: &str = "it has asked us to wait";
+
 static WAITS: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
 
 /// The wait of the one account at a server that this text names.
@@ -42,7 +44,7 @@ impl AskedWait {
         let began = Instant::now();
         while let Some(left) = self.left() {
             if began.elapsed() + left > most {
-                return Err(format!("it has asked us to wait for another {} s", left.as_secs() + 1));
+                return Err(format!("{ASKED_TO_WAIT} for another {} s", left.as_secs() + 1));
             }
             tokio::time::sleep(left).await;
         }
@@ -64,6 +66,12 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_asked_wait_is_no_reason_to_check_the_network() {
+        let error = crate::ConnectError::Unreachable { server: "shop".into(), why: ASKED_TO_WAIT.into() };
+        assert_eq!(error.to_string(), "shop is left alone for now: it has asked us to wait");
+    }
 
     #[test]
     fn a_wait_is_in_seconds_or_until_a_time_by_the_servers_clock() {

@@ -22,6 +22,7 @@ async fn the_banks_own_counts_and_its_blocks_decide_what_is_accepted() -> anyhow
     const REFUSED: &str = "<PmtInfSts>RJCT</PmtInfSts>";
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(&acme, "builtin = 'pain002'\nname = 'out/*'", "")?;
+    acme.edit("partners/acme/destinations.toml", "row_key =", "amount = 'id'\nrow_key =");
     sql(&acme, "DELETE FROM source.payments");
     let _host = acme.host().await?;
     let answered = async |key: &str, first: u32, of_file: &str, of_block: &str| {
@@ -47,9 +48,21 @@ async fn the_banks_own_counts_and_its_blocks_decide_what_is_accepted() -> anyhow
         .omits(&["3 of 4", "4 of 4"]);
     acme.ok("waybill row find 50").omits(&["accepted it"]);
     assert_eq!(acme.count("open_problems WHERE delivery_key IN ('unnamed', 'escaped')"), 2);
+    acme.run("waybill job give-up unnamed --rows written-off --dry-run").says(0, &["stay unexplained"]);
+    acme.ok("waybill job give-up unnamed --rows written-off --reason 'paid by hand'");
+    acme.run("waybill partner balance acme").says(0, &["3 in doubt", "1 refused", "1 skipped or written off"]);
 
     let fewer = "<OrgnlNbOfTxs>3</OrgnlNbOfTxs><GrpSts>ACCP</GrpSts>";
-    answered("fewer", 20, fewer, "").await?.says(0, &["count fewer rows"]).omits(&["4 of 4"]);
+    answered("fewer", 20, fewer, "").await?.says(0, &["or fewer rows"]).omits(&["4 of 4"]);
+    let more = format!("<OrgnlNbOfTxs>8</OrgnlNbOfTxs><GrpSts>ACCP</GrpSts>{}", count(8, "ACCP"));
+    answered("more", 60, &more, "").await?.says(0, &["count more or"]).omits(&["4 of 4"]);
+
+    // The bank counts more accepted rows than its refusal leaves.
+    let counts = format!("<GrpSts>PART</GrpSts>{}", count(4, "ACCP"));
+    answered("re+torn", 70, &counts, &listed.replace("10", "70"))
+        .await?
+        .says(0, &["answers disagree"])
+        .omits(&["job retry", "in 4 rows,"]);
 
     let covering = format!("<OrgnlNbOfTxs>4</OrgnlNbOfTxs>{REFUSED}");
     answered("covered", 30, "<GrpSts>ACTC</GrpSts>", &covering)
@@ -72,6 +85,7 @@ async fn the_banks_own_counts_and_its_blocks_decide_what_is_accepted() -> anyhow
     for (name, content) in [
         ("statement", "<MsgId>strangers</MsgId><EndToEndId>100000009</EndToEndId>"),
         ("of-file", "<MsgId>again</MsgId>"),
+        ("with-separator", "<MsgId>re+torn</MsgId>"),
         ("of-row", "<EndToEndId>100000002</EndToEndId>"),
         ("return", "<MsgId>strangers</MsgId><RtrInf/>"),
     ] {
@@ -79,8 +93,18 @@ async fn the_banks_own_counts_and_its_blocks_decide_what_is_accepted() -> anyhow
         answer(&acme, name, format!("{head}{content}</BkToCstmrDbtCdtNtfctn></Document>")).await?;
     }
     acme.run("waybill doctor")
-        .says(4, &["quotes the delivery again", "quotes the delivery unnamed", "the bank returns a payment"])
+        .says(
+            4,
+            &[
+                "quotes the delivery again",
+                "quotes the delivery unnamed",
+                "quotes the delivery re+torn",
+                "the bank returns a payment",
+            ],
+        )
         .omits(&["out/statement"]);
+    let returned = answer(&acme, "returned", "<Document><RtrInf/></Document>").await?;
+    acme.run(&format!("waybill answer show {returned}")).says(0, &["answer download", "row resend"]);
     Ok(())
 }
 

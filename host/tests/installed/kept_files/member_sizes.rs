@@ -51,10 +51,16 @@ async fn a_name_that_our_own_earlier_set_has_is_not_blamed_on_a_stranger() -> an
 async fn a_halved_member_of_an_archive_waits_although_the_set_has_hardly_shrunk() -> anyhow::Result<()> {
     let acme = with_set("min_percent = 80").await?;
     acme.edit(MANIFEST, "name = \"{key}.csv\"", "name = '{key}.zip'\ncompress = 'zip'");
-    let _host = acme.host().await?;
+    let host = acme.host().await?;
     acme.delivered("monday").await?;
     sql(&acme, "DELETE FROM few WHERE id = 2");
     acme.tells(&acme.create("tuesday"), "The member few.csv has 1 rows, less than 80 % of the 2").await?;
+    acme.ok("waybill job give-up tuesday --reason small");
+    host.stop();
+    acme.edit(MANIFEST, "few.csv", "some.csv");
+    acme.edit(MANIFEST, "revision = 1", "revision = 2");
+    let _host = acme.serve(&["acme"]).await?;
+    acme.tells(&acme.create("wednesday"), "delivered last, as few.csv").await?;
     assert_eq!(acme.server.names_in("/"), ["monday.zip"]);
     Ok(())
 }

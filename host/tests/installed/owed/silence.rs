@@ -25,8 +25,8 @@ async fn one_cause_at_three_tenants_is_one_mail_although_one_mailbox_is_gone() -
             .says(4, &["zero"]);
     }
     worker.stop();
-    let config =
-        acme.read("waybill.toml")?.replace("3600", "1") + &channel.replace("to = [", "to = ['gone@example.com', ");
+    let config = acme.read("waybill.toml")?.replace("3600", "1")
+        + &channel.replace("'ops@example.com'", "'gone@example.com', 'ops@example.com', 'grey@example.com'");
     std::fs::write(acme.path("waybill.toml"), config)?;
     let host = acme.serve(&["acme"]).await?;
 
@@ -37,8 +37,10 @@ async fn one_cause_at_three_tenants_is_one_mail_although_one_mailbox_is_gone() -
     }
     acme.ok("for tenant in main birch cedar; do waybill job dismiss day --tenant $tenant --reason tests; done");
     server.logs("Closed: 3 files for 3 partners").await?;
-    let mails: Vec<_> =
-        documents(&server).into_iter().filter(|mail| mail["text"].to_string().contains("by zero")).collect();
+    let (mails, late): (Vec<_>, Vec<_>) = (documents(&server).into_iter())
+        .filter(|mail| mail["text"].to_string().contains("by zero"))
+        .partition(|mail| mail["to"][0] == "ops@example.com");
+    assert!(late[0]["subject"].to_string().contains("were not delivered"), "{late:?}");
     assert_eq!(mails.len(), 2, "{mails:?}");
     assert!(mails[0]["text"].to_string().contains("day for to-cedar of cedar"), "{mails:?}");
     assert_eq!(

@@ -105,7 +105,7 @@ async fn a_balance_finds_late_rows_each_day_and_a_person_sends_them_or_writes_th
     assert_eq!(next_file(&acme, "d").await?, [6]);
     acme.run("waybill row balance acme --back 1d").says(4, &["1 older than"]);
     acme.run("waybill row balance acme --write-off --reason paid").says(0, &["Wrote off 1 row"]);
-    acme.run("waybill row balance acme").says(0, &["5 delivered", "0 owed", "1 written off"]);
+    acme.run("waybill row balance acme").says(0, &["5 delivered", "0 owed", "1 skipped or written off"]);
 
     let (reader, keys) =
         (acme.client("reader --role reader"), (1..=10_000).map(|id| id.to_string()).collect::<Vec<_>>());

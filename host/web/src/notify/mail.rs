@@ -1,6 +1,6 @@
 //! Sends a message as plain text by SMTP.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use lettre::address::Envelope;
@@ -24,6 +24,15 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(15);
 
 /// The recipients for whom the server refused a mail that others got, as the settings write them, each with its reply.
 pub(super) type RefusedRecipients = BTreeMap<String, String>;
+
+/// How far the tries to send one mail have come, if the server did not take it for all at once.
+#[derive(Default)]
+pub(super) struct MailProgress {
+    /// They have the mail, and get no further copy.
+    pub served: BTreeSet<String>,
+    /// In the latest try, the server refused somebody only for now.
+    pub is_deferred: bool,
+}
 
 pub(super) struct Mailer {
     transport: AsyncSmtpTransport<Tokio1Executor>,
@@ -74,36 +83,49 @@ impl Mailer {
     }
 
     /// A mail counts as sent once the server has accepted it for one recipient.
-    pub async fn send(&self, id: Uuid, message: &Message) -> (Emission, RefusedRecipients) {
+    pub async fn send(
+        &self,
+        id: Uuid,
+        message: &Message,
+        progress: &mut MailProgress,
+    ) -> (Emission, RefusedRecipients) {
         let invalid = |error: lettre::error::Error| Emission::Failed { code: "mail_invalid", why: error.to_string() };
-        self.try_send(id, message).await.unwrap_or_else(|error| (invalid(error), BTreeMap::new()))
+        self.try_send(id, message, progress).await.unwrap_or_else(|error| (invalid(error), BTreeMap::new()))
     }
 
     async fn try_send(
         &self,
         id: Uuid,
         message: &Message,
+        progress: &mut MailProgress,
     ) -> Result<(Emission, RefusedRecipients), lettre::error::Error> {
         let (mail, mut refused) = (self.mail(id, message)?, BTreeMap::new());
-        let text = mail.formatted();
-        let Err(error) = self.transport.send(mail).await else {
-            return Ok((Emission::Published(Published::Accepted), refused));
-        };
-        let mut emission = failed(&error);
-        // The library gives a mail up at the first refused recipient, so each gets an envelope of their own.
-        if self.to.len() > 1 && may_concern_one_recipient(&error) {
-            for (mailbox, written) in &self.to {
-                let envelope = Envelope::new(Some(self.from.email.clone()), vec![mailbox.email.clone()])?;
-                match self.transport.send_raw(&envelope, &text).await {
-                    Ok(_) => emission = Emission::Published(Published::Accepted),
-                    Err(error) if may_concern_one_recipient(&error) => {
-                        refused.insert(written.clone(), waybill_operations::words::bounded(&error.to_string(), 300));
-                    }
-                    Err(error) => return Ok((failed(&error), refused)),
-                }
+        let (text, mut failure) = (mail.formatted(), None);
+        progress.is_deferred = false;
+        if progress.served.is_empty() {
+            match self.transport.send(mail).await {
+                Ok(_) => return Ok((Emission::Published(Published::Accepted), refused)),
+                Err(error) if self.to.len() > 1 && may_concern_one_recipient(&error) => failure = Some(failed(&error)),
+                Err(error) => return Ok((failed(&error), refused)),
             }
         }
-        Ok((emission, refused))
+        // The library gives a mail up at the first refused recipient, so each gets an envelope of their own.
+        for (mailbox, written) in &self.to {
+            if progress.served.contains(written) {
+                continue;
+            }
+            let envelope = Envelope::new(Some(self.from.email.clone()), vec![mailbox.email.clone()])?;
+            match self.transport.send_raw(&envelope, &text).await {
+                Ok(_) => progress.served.extend([written.clone()]),
+                Err(error) if may_concern_one_recipient(&error) => {
+                    progress.is_deferred |= error.is_transient();
+                    refused.insert(written.clone(), waybill_operations::words::bounded(&error.to_string(), 300));
+                }
+                Err(error) => return Ok((failed(&error), refused)),
+            }
+        }
+        let failure = failure.filter(|_| progress.served.is_empty());
+        Ok((failure.unwrap_or(Emission::Published(Published::Accepted)), refused))
     }
 
     fn mail(&self, id: Uuid, message: &Message) -> Result<lettre::Message, lettre::error::Error> {

@@ -188,3 +188,14 @@ fn ending(incident: &Incident) -> (&'static str, String) {
     });
     (if is_resolved(incident) { "Resolved" } else { "Closed" }, sentences.collect::<Vec<_>>().join(" "))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_figures_of_one_file_are_not_given_for_several() {
+        let of = |count| Incident { count, state: Some(FileState::RowsRefused), ..Incident::default() };
+        assert_eq!([1, 2].map(|count| cause(&of(count), "1 of 5 accepted").contains("1 of 5")), [true, false]);
+    }
+}

@@ -109,12 +109,12 @@ pub(super) fn release_step(record: &Record) -> Option<Step> {
     let action = record.release_of_refused().filter(|action| matches!(action, Action::ReleaseRows { .. }))?;
     if record.rows.as_ref().is_some_and(|rows| rows.is_before_loss) {
         return Some(Step::elsewhere(
-            "Its rows may have left again in the time that a restore has lost. Ask the partner which they lack, and release those by their keys. Then give this job up, and write the others off.",
+            "Its rows may have left again in the time that a restore has lost. Ask the partner which they lack, and resend those by their keys. Then give this job up, and write the others off.",
         ));
     }
     Some(Step::new(
         action,
-        "Correct the data, then release the rows of this file. They go into the next file, and this problem closes when they have arrived.",
+        "Correct the data, then retry the rows of this file. They go into the next file, and this problem closes when they have arrived.",
     ))
 }
 
@@ -140,7 +140,7 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
     match rows.owed.state? {
         FileState::RowsToFollow if !record.holds_up() => {
             return Some(Step::elsewhere(
-                "Wait for the next file, or create a job now. Do not send its rows another way: they would arrive twice.",
+                "Wait for the next file; `waybill partner run` sends one now. Do not send its rows another way: they would arrive twice.",
             ));
         }
         FileState::Failed | FileState::Rejected if is_overtaken && has(WhyOwed::OnItsWay) => {
@@ -151,7 +151,7 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
         FileState::Contradicted if is_released && record.is_refused() && job.status == Status::Completed => {
             return Some(Step::new(
                 Action::Dismiss(job.into()),
-                "This file no longer keeps any row from leaving. Correct the data, and dismiss this file.",
+                "This file no longer keeps any row from leaving. Correct the data, and give this file up.",
             ));
         }
         _ => return release_step(record),
@@ -181,7 +181,7 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
     } else {
         Step::new(
             give_up,
-            "Compare the file with the source, and release the rows that it lacks by their keys. Then write the difference off. If the builder makes one row of several, set merges_rows = true under [builder] in partner.toml.",
+            "Compare the file with the source, and resend the rows that it lacks by their keys. Then write the difference off. If the builder makes one row of several, set merges_rows = true under [builder] in partner.toml.",
         )
     })
 }
