@@ -1195,14 +1195,18 @@ CREATE TABLE kept_files (
     approved_by_second_person boolean DEFAULT false NOT NULL,
     -- The author of the job who had issued the token of the latest approval, if an author had.
     token_issued_by text,
+    -- For an approver: the first rows from which the file, or its whole set, was built.
+    rows_upload_id uuid,
     CONSTRAINT ck_kept_files_approved CHECK ((((approved_by IS NULL) = (approved_at IS NULL)) AND ((approved_by IS NOT NULL) OR (NOT approved_by_second_person)))),
     CONSTRAINT ck_kept_files_fixed CHECK ((is_fixed OR ((waits_because IS NULL) AND (NOT needs_second_person))))
 );
 ALTER TABLE kept_files ADD CONSTRAINT kept_files_pkey PRIMARY KEY (job_id);
 CREATE INDEX ix_kept_files_clear_upload ON kept_files USING btree (clear_upload_id) WHERE (clear_upload_id IS NOT NULL);
+CREATE INDEX ix_kept_files_rows_upload ON kept_files USING btree (rows_upload_id) WHERE (rows_upload_id IS NOT NULL);
 CREATE INDEX ix_kept_files_upload ON kept_files USING btree (upload_id);
 ALTER TABLE kept_files ADD CONSTRAINT kept_files_clear_upload_id_fkey FOREIGN KEY (clear_upload_id) REFERENCES uploads(id);
 ALTER TABLE kept_files ADD CONSTRAINT kept_files_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id) DEFERRABLE INITIALLY DEFERRED;
+ALTER TABLE kept_files ADD CONSTRAINT kept_files_rows_upload_id_fkey FOREIGN KEY (rows_upload_id) REFERENCES uploads(id);
 ALTER TABLE kept_files ADD CONSTRAINT kept_files_upload_id_fkey FOREIGN KEY (upload_id) REFERENCES uploads(id);
 GRANT SELECT ON kept_files TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
@@ -2881,7 +2885,9 @@ BEGIN
     RETURNING id INTO event;
     PERFORM add_to_channel(event, kind || ':' || name) FROM webhooks
     WHERE what = ANY (types) AND coalesce(tenant_id, tenant) = tenant
-      AND CASE kind WHEN 'notify' THEN incident.joint_id IS NULL ELSE incident.tenant_id IS DISTINCT FROM nobody END;
+      AND CASE kind WHEN 'notify' THEN incident.joint_id IS NULL ELSE incident.tenant_id IS DISTINCT FROM nobody END
+      -- A request for an approval is no fault, so it needs no all-clear.
+      AND NOT (kind = 'notify' AND what = 'incident.closed' AND told ? 'approvals');
     RETURN event;
 END $$;
 REVOKE ALL ON FUNCTION announce_incident(what text, incident incidents, told jsonb) FROM PUBLIC;
@@ -2947,10 +2953,13 @@ BEGIN
             SELECT jsonb_build_object('check', incident.cause, 'count', count(*), 'findings', (array_agg(finding ORDER BY finding))[:10],
                                       'subjects', array_agg(subject))
             INTO told FROM findings WHERE incident_id = incident.id;
+            IF incident.cause IN ('approval', 'small_export') THEN
+                told := told || incident_approvals(incident.id);
+            END IF;
         ELSE
             told := incident_files(incident.id, false) || jsonb_build_object('state', incident.state);
         END IF;
-        -- Its last problem was dismissed just now.
+        -- Its last problem was dismissed just now, or its last file approved.
         CONTINUE WHEN told ->> 'count' = '0';
         told := told || jsonb_build_object('id', incident.id);
         UPDATE incidents SET announced = told, event_id = announce_incident('incident.opened', incident, told) WHERE id = incident.id;
@@ -3729,13 +3738,14 @@ BEGIN
     JOIN answer_folders AS folder ON folder.destination_id = own.id
     WHERE coalesce(expires_at < clock_timestamp(), true)
       AND (tried_at IS NULL OR requested_at > tried_at OR destinations.updated_at > tried_at
-           -- A round takes a session, so jobs get a turn before it goes on.
-           OR (due_at > tried_at AND due_at < clock_timestamp() - CASE
-                  WHEN EXISTS (SELECT FROM export_jobs WHERE destination_id = own.id AND status = 'Queued') THEN interval '30 seconds' ELSE interval '0' END)
-           OR tried_at < clock_timestamp() - make_interval(secs => greatest((rules #>> '{answers,every_seconds}')::float8, CASE WHEN EXISTS (
+           -- A round takes a session, so jobs get a turn before it goes on, however short `every_seconds` is.
+           OR CASE WHEN due_at > tried_at AND due_at < clock_timestamp()
+              THEN due_at < clock_timestamp() - interval '30 seconds'
+                   OR NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = own.id AND status = 'Queued')
+              ELSE tried_at < clock_timestamp() - make_interval(secs => greatest((rules #>> '{answers,every_seconds}')::float8, CASE WHEN EXISTS (
                   SELECT FROM quotes WHERE destination_id = own.id AND kind = 'key'
                     AND authorized_at > statement_timestamp() - make_interval(secs => (rules #>> '{answers,period_seconds}')::float8))
-              THEN 0 ELSE 3600 END)))
+                  THEN 0 ELSE 3600 END)) END)
     ORDER BY tried_at NULLS FIRST LIMIT 1 FOR UPDATE OF folder SKIP LOCKED;
     UPDATE answer_folders SET token = new_token, expires_at = clock_timestamp() + lease, tried_at = clock_timestamp() WHERE destination_id = destination;
 END $$;
@@ -3918,6 +3928,28 @@ BEGIN
     END IF;
 END $$;
 REVOKE ALL ON FUNCTION compare_with_earlier_files(own row_batches, keys uuid[]) FROM PUBLIC;
+
+-- The totals of a job's file or set, and those of the latest deliveries of its destination.
+CREATE FUNCTION public.compare_with_last(named uuid, most integer) RETURNS jsonb
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    SET jit TO 'off'
+    AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+BEGIN
+    RETURN jsonb_build_object('own', totals_of(senders_of(own)), 'earlier', ARRAY(
+        SELECT totals_of(senders_of(one))
+        FROM (SELECT one FROM export_jobs AS one
+              WHERE destination_id = own.destination_id AND status = 'Completed' AND member_of IS NULL AND resends IS NULL
+                AND NOT delivery_forgotten AND delivery_key <> own.delivery_key
+                -- One file of a set cannot be compared with whole sets.
+                AND own.member_of IS NULL
+              ORDER BY created_at DESC, id DESC LIMIT most) AS last));
+END $$;
+REVOKE ALL ON FUNCTION compare_with_last(named uuid, most integer) FROM PUBLIC;
+GRANT ALL ON FUNCTION compare_with_last TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 -- Records a person's word that the records of a destination lack no row that has left. False during a hold.
 CREATE FUNCTION public.confirm_rows(destination uuid) RETURNS boolean
@@ -4123,11 +4155,13 @@ BEGIN
     PERFORM wake_job(new_job);
     FOR place IN 1..cardinality(sent) LOOP
         INSERT INTO kept_files (job_id, upload_id, clear_upload_id, name, member, part, row_count, serial, is_encrypted, is_fixed, keep,
-                                built_at, needs_second_person)
+                                built_at, needs_second_person, rows_upload_id)
         SELECT CASE WHEN place = cardinality(sent) THEN new_job
                     ELSE add_member(created, new_job, place, coalesce(sent[place].replaces_job_id, sent[place].id)) END,
                upload_id, clear_upload_id, CASE WHEN cardinality(sent) = 1 THEN coalesce(other_name, name) ELSE name END, member, part,
-               row_count, serial, is_encrypted, true, keep, built_at, kept.needs_second_person
+               row_count, serial, is_encrypted, true, keep, built_at, kept.needs_second_person,
+               -- The last file of a set has the rows of all files, which say nothing about that file alone.
+               CASE WHEN cardinality(sent) > 1 OR set_of(sent[place]) IS NULL THEN rows_upload_id END
         FROM kept_files AS kept WHERE job_id = sent[place].id;
     END LOOP;
     PERFORM announce_wait_for_approval(new_job);
@@ -4292,6 +4326,7 @@ CREATE FUNCTION public.describe_kept_file(named uuid) RETURNS jsonb
 BEGIN
     RETURN (SELECT to_jsonb(kept) || jsonb_build_object(
                 'rows', row_count, 'content', public.describe_upload(upload_id), 'clear_text', public.describe_upload(clear_upload_id),
+                'row_tables', public.describe_upload(rows_upload_id),
                 'kept_until', public.kept_until(upload_id), 'needs_second_person', public.needs_second_person(kept),
                 'awaits_approval', public.awaits_approval(kept))
             FROM public.kept_files AS kept WHERE job_id = named);
@@ -4886,6 +4921,24 @@ BEGIN
     WHERE destinations.tenant_id = tenant AND run.job_id IS NULL AND run.period_end >= since AND run.period_end < before
       AND (wanted IS NULL OR run.destination_id = ANY (wanted));
 END $$;
+
+-- The files that have reached a destination in this time, or may have.
+CREATE FUNCTION public.files_that_left(destination uuid, since timestamp with time zone, before timestamp with time zone) RETURNS TABLE(job public.export_jobs, arrival text, may_be_twice boolean)
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN QUERY
+    SELECT one, CASE WHEN one.status <> 'Completed' THEN 'unknown' WHEN one.resends IS NULL THEN 'delivered' ELSE 'resent' END, key.senders > 1
+    FROM export_jobs AS one, LATERAL (
+        -- An original and its replacements are one file, which stands as the first of them that has arrived.
+        SELECT (array_agg(other.id ORDER BY other.status <> 'Completed', time_of_leaving(other)))[1] AS first, count(*) AS senders
+        FROM export_jobs AS other
+        WHERE other.tenant_id = one.tenant_id AND other.delivery_key = one.delivery_key
+          AND (other.status IN ('Completed', 'OutcomeUnknown', 'Delivering') OR (other.status = 'Failed' AND fate_of_rows(other) = 'in_doubt'))) AS key
+    WHERE one.destination_id = destination AND one.created_at < before
+      AND time_of_leaving(one) >= since AND time_of_leaving(one) < before AND key.first = one.id;
+END $$;
+REVOKE ALL ON FUNCTION files_that_left(destination uuid, since timestamp with time zone, before timestamp with time zone) FROM PUBLIC;
 
 -- The unsettled batches whose rows the query of this one should return too.
 CREATE FUNCTION public.files_within(own public.row_batches) RETURNS bigint[]
@@ -5732,6 +5785,31 @@ CREATE FUNCTION public.holders_of_row(row_digest uuid) RETURNS SETOF public.row_
            WHERE (row_batches.id = entry.batch_id))));
 END;
 
+-- Counts the jobs of an incident that still await an approval, and describes the first ten.
+CREATE FUNCTION public.incident_approvals(incident bigint) RETURNS jsonb
+    LANGUAGE plpgsql STABLE
+    AS $_$
+BEGIN
+    RETURN (
+        WITH waiting AS (
+            SELECT one, row_number() OVER (ORDER BY one.created_at) AS place FROM export_jobs AS one
+            WHERE id IN (SELECT substring(finding FROM '\(job ([0-9a-f-]{36})\)$')::uuid FROM findings WHERE incident_id = incident)
+              AND id IN (SELECT job_id FROM waiting_for_people WHERE kind IN ('approval', 'small_export')))
+        SELECT jsonb_build_object('count', count(*), 'destinations', count(DISTINCT (one).destination_id), 'approvals', ARRAY(
+            SELECT jsonb_build_object(
+                'tenant', tenant_id,
+                'tenant_name', CASE WHEN (SELECT count(DISTINCT tenant_id) > 1 FROM destinations) THEN coalesce(tenant_name, tenant_id::text) END,
+                'destination', id, 'destination_name', name, 'time_zone', rules -> 'time_zone', 'job', (one).id, 'delivery_key', (one).delivery_key,
+                'created_at', (SELECT created_at FROM export_jobs AS original WHERE original.id = coalesce((one).replaces_job_id, (one).id)),
+                'rows', totals -> 'rows', 'sums', totals -> 'sums',
+                'waits_because', coalesce((SELECT waits_because FROM kept_files WHERE job_id = (one).id),
+                                          (SELECT why FROM small_exports WHERE job_id = (one).id AND approved_by IS NULL)))
+            FROM (SELECT * FROM waiting WHERE place <= 10) AS first JOIN destinations ON id = (one).destination_id, totals_of(senders_of(one)) AS totals
+            ORDER BY place))
+        FROM waiting);
+END $_$;
+REVOKE ALL ON FUNCTION incident_approvals(incident bigint) FROM PUBLIC;
+
 -- Counts the problems of an incident for its event, and names the first ten.
 CREATE FUNCTION public.incident_files(incident bigint, has_ended boolean) RETURNS jsonb
     LANGUAGE sql STABLE
@@ -5744,7 +5822,9 @@ CREATE FUNCTION public.incident_files(incident bigint, has_ended boolean) RETURN
                    'tenant_name', CASE WHEN (SELECT count(DISTINCT tenant_id) > 1 FROM public.destinations)
                                        THEN coalesce(destinations.tenant_name, problem.tenant_id::text) END,
                    'destination', problem.destination_id, 'destination_name', destinations.name, 'job', job.id,
-                   'delivery_key', problem.delivery_key, 'file', job.expected_file_name, 'outcome', problem.closed_as)
+                   'delivery_key', problem.delivery_key, 'file', job.expected_file_name, 'outcome', problem.closed_as,
+                   'time_zone', destinations.rules -> 'time_zone',
+                   'created_at', (SELECT created_at FROM public.export_jobs WHERE id = coalesce(job.member_of, job.replaces_job_id, job.id)))
                    ORDER BY problem.closed_as = 'delivered', problem.opened_at))[:10])
     FROM public.problems AS problem
     JOIN public.destinations ON destinations.id = problem.destination_id
@@ -5760,6 +5840,12 @@ CREATE FUNCTION public.installation_health() RETURNS jsonb
     AS $_$
 DECLARE
     moment timestamptz := clock_timestamp();
+    -- A job that awaits an approval is not due yet. Neither are the other files of its set, nor the jobs behind it in the order.
+    unapproved uuid[] := ARRAY(SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs
+                               WHERE id IN (SELECT job_id FROM waiting_for_people WHERE kind IN ('approval', 'small_export')));
+    behind_approval uuid[] := ARRAY(SELECT destination_id FROM export_jobs
+                                    WHERE id = ANY (ARRAY(SELECT turn_holder(id) FROM destinations WHERE rules ? 'in_order' AND unapproved <> '{}'))
+                                      AND coalesce(member_of, replaces_job_id, id) = ANY (unapproved));
 BEGIN
     RETURN jsonb_build_object(
         'held', installation_is_held(),
@@ -5790,10 +5876,11 @@ BEGIN
                        count(*) FILTER (WHERE status = 'Delivering') AS delivering,
                        count(*) FILTER (WHERE status = 'OutcomeUnknown') AS unknown,
                        count(*) FILTER (WHERE status = 'Queued' AND sweep_count >= 3) AS swept_often,
-                       (array_agg(id ORDER BY greatest(created_at, not_before)) FILTER (WHERE status = 'Queued'))[1] AS oldest_queued_job,
-                       greatest(0, extract(epoch FROM moment - min(greatest(created_at, not_before))
-                                                               FILTER (WHERE status = 'Queued')))::integer AS oldest_queued_seconds
-                FROM export_jobs
+                       (array_agg(id ORDER BY greatest(created_at, not_before)) FILTER (WHERE is_due))[1] AS oldest_queued_job,
+                       greatest(0, extract(epoch FROM moment - min(greatest(created_at, not_before)) FILTER (WHERE is_due)))::integer AS oldest_queued_seconds
+                FROM export_jobs, LATERAL (
+                    SELECT status = 'Queued' AND destination_id <> ALL (behind_approval)
+                           AND coalesce(member_of, replaces_job_id, export_jobs.id) NOT IN (SELECT unnest(unapproved)) AS is_due) AS now
                 WHERE destination_id = destinations.id AND status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')) AS jobs
             ORDER BY name),
         'channels', ARRAY(
@@ -6086,6 +6173,7 @@ DECLARE
     pending_groups bigint;
     counted record;
     unnamed_pending bigint;
+    counts_more boolean;
     is_unexplained boolean;
     has_grown boolean;
 BEGIN
@@ -6115,8 +6203,9 @@ BEGIN
     counted.refused := greatest(counted.refused, now.refused_rows);
     unnamed_pending := greatest(least(counted.pending, job.row_count - counted.refused - greatest(counted.accepted, named.accepted)) - now.pending_rows, 0);
     now.pending_rows := now.pending_rows + unnamed_pending;
+    counts_more := (counted.total > job.row_count AND (whole.accepts_the_rest OR whole.accepts_rows OR counted.accepted > 0)) IS TRUE;
     now.counts_disagree := whole.refused_at IS NULL AND (
-        (counted.refused > now.refused_rows AND now.refused_groups = 0)
+        counts_more OR (counted.refused > now.refused_rows AND now.refused_groups = 0)
         OR (whole.accepts_the_rest AND named.own < job.row_count
             AND least(counted.total, counted.accepted + counted.refused + now.pending_rows) < job.row_count) IS TRUE);
     -- A bank may accept a file at first sight and refuse it later. But a refusal after the rows were decided may be about a
@@ -6124,13 +6213,19 @@ BEGIN
     now.was_accepted := whole.accepted_at IS NOT NULL;
     now.is_disputed := whole.refused_at IS NOT NULL
                        AND (whole.is_partly OR whole.accepts_rows OR whole.accepts_unnamed_rows
-                            OR (now.was_accepted AND (whole.accepted_at >= whole.refused_at OR job.replaces_job_id IS NOT NULL)));
+                            OR (now.was_accepted AND (whole.accepted_at >= whole.refused_at OR job.replaces_job_id IS NOT NULL)))
+                       -- An answer that counts more accepted rows than its refusals leave has accepted one of those too.
+                       OR EXISTS (SELECT FROM public.parts_of_job(of_job),
+                                       LATERAL (SELECT count(DISTINCT row_digest) AS refusals FROM public.answer_rows
+                                                WHERE part_id = (part).id AND result = 'refused' AND NOT is_group) AS own
+                                  WHERE own.refusals > 0 AND (part).counted_accepted > 0
+                                    AND (part).counted_accepted + own.refusals > greatest(job.row_count, (part).counted_rows));
     -- "Partly" without a named row leaves open which rows are meant. So do a group that is not accepted, and a refused stranger.
     is_unexplained := whole.is_partly AND now.refused_rows + now.pending_rows = 0 AND (whole.accepted_at > whole.partly_until) IS NOT TRUE
                       AND (named.accepted = 0 OR named.accepted < job.row_count) IS TRUE;
     now.accepts_the_rest := (whole.accepts_the_rest OR counted.accepted = job.row_count) IS TRUE AND whole.refused_at IS NULL
                             AND now.refused_groups + pending_groups + unnamed_pending + named.refused_strangers = 0
-                            AND NOT is_unexplained AND NOT now.counts_disagree;
+                            AND NOT is_unexplained AND NOT now.counts_disagree AND NOT now.is_disputed;
     now.result := CASE
         WHEN now.is_disputed THEN 'partly_accepted'
         WHEN whole.refused_at IS NOT NULL THEN 'refused'
@@ -6142,7 +6237,7 @@ BEGIN
         ELSE 'received' END;
     now.accepted_rows := CASE
         WHEN now.result = 'refused' THEN 0
-        WHEN now.is_disputed THEN NULL
+        WHEN now.is_disputed OR counts_more THEN NULL
         WHEN now.accepts_the_rest AND job.row_count IS NOT NULL THEN greatest(job.row_count - now.refused_rows - now.pending_rows, 0)
         WHEN counted.accepted IS NOT NULL THEN greatest(least(greatest(counted.accepted, named.accepted), job.row_count - counted.refused), 0)
         WHEN now.accepts_the_rest OR (named.accepted = 0 AND (now.refused_groups > 0 OR whole.is_partly OR now.counts_disagree)) THEN NULL
@@ -6244,7 +6339,8 @@ CREATE FUNCTION public.keep_files(named uuid, attempt uuid, files jsonb, keep_fo
     AS $$
 DECLARE
     own export_jobs;
-    stored uuid[] := ARRAY(SELECT DISTINCT id FROM jsonb_populate_recordset(NULL::kept_files, files), unnest(ARRAY[upload_id, clear_upload_id]) AS id
+    stored uuid[] := ARRAY(SELECT DISTINCT id FROM jsonb_populate_recordset(NULL::kept_files, files),
+                                                   unnest(ARRAY[upload_id, clear_upload_id, rows_upload_id]) AS id
                            WHERE id IS NOT NULL);
     total integer := jsonb_array_length(files);
     fixed boolean;
@@ -6268,11 +6364,11 @@ BEGIN
     FOR place IN 1..total LOOP
         file := jsonb_populate_record(NULL::kept_files, files -> (place - 1));
         INSERT INTO kept_files (job_id, upload_id, clear_upload_id, name, member, part, row_count, serial, is_encrypted, is_fixed, keep,
-                                waits_because, needs_second_person)
+                                waits_because, needs_second_person, rows_upload_id)
         VALUES (CASE WHEN place = total THEN named ELSE add_member(own, coalesce(own.replaces_job_id, named), place, NULL) END,
                 file.upload_id, file.clear_upload_id, file.name, file.member, file.part, file.row_count,
                 (SELECT serial FROM turns WHERE original_job_id = coalesce(own.replaces_job_id, named)),
-                file.is_encrypted, fixed, keep_for, why, second_person);
+                file.is_encrypted, fixed, keep_for, why, second_person, file.rows_upload_id);
     END LOOP;
     PERFORM announce_wait_for_approval(named);
     RETURN CASE WHEN fixed THEN 'Waits' ELSE 'Leaves' END;
@@ -6331,6 +6427,7 @@ BEGIN
     of_set := public.set_of(own);
     RETURN jsonb_build_object(
         'kept', kept,
+        'reference', public.reference_of(own),
         'checksum_to_approve', encode(public.checksum_to_approve(own), 'hex'),
         'replacement_has_file', own.status NOT IN ('Queued', 'Running') AND EXISTS (SELECT FROM public.file_for_replacement(own.tenant_id, own.delivery_key)),
         'resends', (SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'reason',
@@ -6350,7 +6447,8 @@ BEGIN
                 'given_up_by', public.set_given_up_by(of_set),
                 'files', jsonb_agg(jsonb_build_object(
                     'job', (job).id, 'delivery_key', (job).delivery_key, 'status', (job).status, 'failure_reason', (job).failure_reason,
-                    'is_forgotten', (job).delivery_forgotten, 'kept', public.describe_kept_file((job).id)) ORDER BY place))
+                    'is_forgotten', (job).delivery_forgotten, 'reference', public.reference_of(job),
+                    'kept', public.describe_kept_file((job).id)) ORDER BY place))
             FROM public.jobs_of_set(of_set)) END);
 END $$;
 
@@ -6377,7 +6475,7 @@ CREATE FUNCTION public.kept_until(upload uuid) RETURNS timestamp with time zone
 BEGIN
     RETURN (SELECT max(coalesce(job.publish_intended_at, kept.built_at) + kept.keep)
             FROM public.kept_files AS kept CROSS JOIN LATERAL (SELECT * FROM public.export_jobs WHERE id = kept.job_id OFFSET 0) AS job
-            WHERE upload IN (kept.upload_id, kept.clear_upload_id)
+            WHERE upload IN (kept.upload_id, kept.clear_upload_id, kept.rows_upload_id)
               AND (job.status = 'Completed' OR job.publish_intended_at IS NOT NULL
                    OR (SELECT delivery_forgotten FROM public.export_jobs WHERE id = job.member_of)));
 END $$;
@@ -7438,6 +7536,17 @@ END $$;
 REVOKE ALL ON FUNCTION record_served_version(own_host text, own_directory text, version jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION record_served_version TO waybill_recovery, waybill_worker;
 
+-- The word that the builder has reported for a job's file, such as a message id. A kept file has it before it leaves.
+CREATE FUNCTION public.reference_of(job public.export_jobs) RETURNS text
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN (SELECT reference FROM public.file_references
+            WHERE destination_id = job.destination_id
+              AND sha256 = coalesce(job.expected_file_sha256,
+                                    (SELECT sha256 FROM public.kept_files JOIN public.uploads ON uploads.id = upload_id WHERE job_id = job.id)));
+END $$;
+
 -- The refused rows of a job. A row has no record if the job's file has no such key, and is not current once it was
 -- released or has left again.
 CREATE FUNCTION public.refused_rows_on_record(of_job uuid) RETURNS TABLE(row_digest uuid, record_id integer, is_disputed boolean, is_current boolean)
@@ -7572,7 +7681,7 @@ DECLARE
 BEGIN
     -- A statement of its own, so that the next one sees every job that was created before the locks.
     stored := ARRAY(SELECT id FROM uploads WHERE removed_at IS NULL AND id IN (
-                        SELECT unnest(ARRAY[upload_id, clear_upload_id,
+                        SELECT unnest(ARRAY[upload_id, clear_upload_id, rows_upload_id,
                                             (SELECT upload_id FROM deliveries WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key)])
                         FROM kept_files WHERE job_id = ANY (jobs))
                     ORDER BY id FOR UPDATE);
@@ -7677,7 +7786,7 @@ BEGIN
               (SELECT until FROM kept_until(upload) AS until WHERE until > clock_timestamp()),
               -- Most deliveries settle soon, so a young file is reviewed often.
               (SELECT clock_timestamp() + least(clock_timestamp() - max(built_at), '1 hour') FROM kept_files AS kept
-               WHERE upload IN (upload_id, clear_upload_id) AND kept_file_is_needed(kept) HAVING count(*) > 0)) AS at
+               WHERE upload IN (upload_id, clear_upload_id, rows_upload_id) AND kept_file_is_needed(kept) HAVING count(*) > 0)) AS at
           FROM unnest(due) AS upload) AS next
     WHERE id = next.upload;
     RETURN QUERY SELECT * FROM uploads WHERE id = ANY (due) AND removed_at IS NOT NULL;
@@ -8041,6 +8150,16 @@ END $$;
 REVOKE ALL ON FUNCTION send_test_message(of_channel text) FROM PUBLIC;
 GRANT ALL ON FUNCTION send_test_message TO waybill_api;
 
+-- A job, after the members of its set if it is the set's own job.
+CREATE FUNCTION public.senders_of(own public.export_jobs) RETURNS public.export_jobs[]
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN ARRAY(SELECT job FROM jobs_of_set(coalesce(own.replaces_job_id, own.id))
+                 WHERE own.member_of IS NULL AND (job).member_of IS NOT NULL ORDER BY place) || own;
+END $$;
+REVOKE ALL ON FUNCTION senders_of(own export_jobs) FROM PUBLIC;
+
 -- The date of a moment at a destination. Null unless its counter has `reset`.
 CREATE FUNCTION public.serial_day(rules jsonb, moment timestamp with time zone) RETURNS date
     LANGUAGE sql STABLE
@@ -8245,7 +8364,14 @@ BEGIN
         LEFT JOIN LATERAL (SELECT own.batch_id, own.position, own.digest FROM row_entries AS own WHERE own.key = one.key AND is_current LIMIT 1) AS entry ON true),
     file AS (
         SELECT batch.id, batch.built_at, (carrier.job).id AS job, (carrier.job).created_at, coalesce(carrier.positions, '{[0,)}') AS positions,
-               answers.refused_rows > 0 AS has_refusals, CASE
+               answers.refused_rows > 0 AS has_refusals,
+               -- Any row that the partner has not named may be among those that they lack.
+               answers.result = 'partly_accepted' AND NOT answers.accepts_the_rest
+                   AND (answers.counts_disagree OR answers.refused_groups > 0 OR answers.refused_rows = 0) AS has_unnamed_refusals,
+               CASE WHEN answers.result IN ('partly_accepted', 'refused') THEN EXISTS (
+                   SELECT FROM problems WHERE tenant_id = (carrier.job).tenant_id AND delivery_key = owed_key(carrier.job) AND closed_as = 'dismissed'
+                                          AND state IN ('rows_refused', 'contradicted') AND problems.raised_at >= answers.raised_at) END AS is_given_up,
+               CASE
                    WHEN batch.kind = 'skip' THEN CASE WHEN batch.built_at IS NULL THEN 'owed' ELSE 'written_off' END
                    WHEN fate = 'pending' THEN 'on_its_way'
                    WHEN fate = 'in_doubt' OR answers.is_disputed THEN 'in_doubt'
@@ -8266,7 +8392,12 @@ BEGIN
         FROM file)
     SELECT found.place,
            CASE WHEN has_refusals AND EXISTS (SELECT FROM findings_about(found.key) WHERE result = 'refused' OFFSET 0)
-                     AND (verdict_of_row(part.job, found.key)).result = 'refused' THEN 'refused'
+                     AND (verdict_of_row(part.job, found.key)).result = 'refused'
+                    THEN CASE WHEN (verdict_of_row(part.job, found.key)).is_disputed THEN 'in_doubt' WHEN is_given_up THEN 'written_off' ELSE 'refused' END
+                WHEN part.standing = 'refused' AND is_given_up THEN 'written_off'
+                WHEN part.standing = 'delivered' AND has_unnamed_refusals
+                     AND NOT EXISTS (SELECT FROM findings_about(found.key) AS said JOIN answer_parts AS tied ON tied.id = said.part_id
+                                     WHERE said.result = 'accepted' AND tied.job_id = part.job OFFSET 0) THEN 'in_doubt'
                 WHEN found.batch_id IS NOT NULL THEN coalesce(part.standing, 'owed') END,
            found.digest, part.built_at, part.job
     FROM found LEFT JOIN part ON part.id = found.batch_id AND found.position <@ own_positions;
@@ -8443,6 +8574,46 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION state_with_rows(tenant uuid, of_key text, of_file text, shown uuid) FROM PUBLIC;
 
+-- The deliveries of a destination in this time, with their totals. Null if it has delivered more than the most that are
+-- asked for.
+CREATE FUNCTION public.statement_of(destination uuid, since timestamp with time zone, before timestamp with time zone, most integer) RETURNS jsonb
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    SET jit TO 'off'
+    AS $$
+BEGIN
+    IF (SELECT count(*) FROM (SELECT FROM export_jobs AS one
+                              WHERE destination_id = destination AND status = 'Completed' AND member_of IS NULL AND created_at < before
+                                AND time_of_leaving(one) >= since AND time_of_leaving(one) < before LIMIT most + 1) AS first) > most THEN
+        RETURN NULL;
+    END IF;
+    RETURN (
+        WITH line AS MATERIALIZED (
+            SELECT arrival, max(time_of_leaving(job)) AS at, count(*) AS files,
+                   totals_of(array_agg(job ORDER BY time_of_leaving(job))) || jsonb_build_object(
+                       'arrival', arrival, 'may_be_twice', bool_or(may_be_twice),
+                       'files_in_set', max((SELECT nullif(count(*), 0) + 1 FROM export_jobs WHERE member_of = (SELECT set_of(job)) AND replaces_job_id IS NULL)),
+                       'is_disputed', bool_or(CASE WHEN (SELECT is_disputed OR disputed_rows > 0 FROM job_answers WHERE job_id = (job).id) THEN true
+                                                   WHEN latest_contradiction((job).id) IS NULL THEN false
+                                                   ELSE (file_state((job).tenant_id, owed_key(job))).state = 'contradicted' END)) AS told
+            FROM files_that_left(destination, since, before) GROUP BY owed_key(job), arrival),
+        summed AS (
+            SELECT arrival, query, currency, sum(rows) AS rows, sum(sent)::text AS sent, sum(accepted)::text AS accepted, sum(refused)::text AS refused
+            FROM line, jsonb_to_recordset(told -> 'sums') AS one (query text, currency text, rows bigint, sent numeric, accepted numeric, refused numeric)
+            GROUP BY arrival, query, currency)
+        SELECT jsonb_build_object(
+            'may_lack_files', was_lost_since(since),
+            'deliveries', ARRAY(SELECT told FROM line ORDER BY at, told ->> 'delivery_key'),
+            'totals', ARRAY(
+                SELECT jsonb_build_object(
+                    'arrival', arrival, 'files', sum(files), 'rows', sum((told ->> 'rows')::bigint),
+                    'accepted_rows', sum((told ->> 'accepted_rows')::bigint), 'refused_rows', sum((told ->> 'refused_rows')::bigint),
+                    'sums', ARRAY(SELECT to_jsonb(summed) - 'arrival' FROM summed WHERE summed.arrival = line.arrival ORDER BY query, currency))
+                FROM line GROUP BY arrival ORDER BY arrival)));
+END $$;
+REVOKE ALL ON FUNCTION statement_of(destination uuid, since timestamp with time zone, before timestamp with time zone, most integer) FROM PUBLIC;
+GRANT ALL ON FUNCTION statement_of TO waybill_api, waybill_reader;
+
 -- A job that asked the same query with the same scope after this batch had returned its rows, and delivered all that
 -- were due.
 CREATE FUNCTION public.successor_of_batch(batch public.row_batches) RETURNS uuid
@@ -8463,7 +8634,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION successor_of_batch(batch row_batches) FROM PUBLIC;
 
--- The exact sums of the rows in these jobs' files, and of those that the partner has accepted and refused.
+-- The exact sums of the rows in these jobs' files, and of those that the partner has accepted and refused, unless their
+-- answers about a file disagree.
 CREATE FUNCTION public.sums_of(senders public.export_jobs[]) RETURNS jsonb
     LANGUAGE plpgsql STABLE
     AS $$
@@ -8473,8 +8645,8 @@ BEGIN
             SELECT query, currency, count(*) AS rows, sum(amount)::text AS sent,
                    (sum(amount) FILTER (WHERE verdict = 'accepted'))::text AS accepted, (sum(amount) FILTER (WHERE verdict = 'refused'))::text AS refused
             FROM (SELECT DISTINCT ON (own.batch_id, own.position) known.query, own.currency, own.amount, CASE
-                      WHEN answers.job_id IS NULL THEN NULL
-                      WHEN answers.result = 'refused' OR answers.is_disputed THEN 'refused'
+                      WHEN answers.job_id IS NULL OR answers.is_disputed OR answers.disputed_rows > 0 THEN NULL
+                      WHEN answers.result = 'refused' THEN 'refused'
                       -- This is verdict_of_row, without reading the job's answers again for each row.
                       ELSE coalesce((SELECT max(result) FILTER (WHERE result <> 'received' OR answers.pending_rows > 0) FROM (
                                          SELECT result FROM findings_about(own.key) WHERE part_id + 0 = ANY (tied.parts) AND NOT is_group
@@ -8733,6 +8905,48 @@ GRANT ALL ON FUNCTION tie_answer TO waybill_api;
 CREATE FUNCTION public.time_in_names(job uuid) RETURNS timestamp with time zone
     LANGUAGE sql STABLE
     RETURN (SELECT COALESCE(original.occurrence, original.created_at) AS "coalesce" FROM (public.export_jobs own JOIN public.export_jobs original ON ((original.id = COALESCE(own.replaces_job_id, own.id)))) WHERE (own.id = time_in_names.job));
+
+-- When a job's file left. If a restore has forgotten that, it is when the job was created.
+CREATE FUNCTION public.time_of_leaving(job public.export_jobs) RETURNS timestamp with time zone
+    LANGUAGE sql IMMUTABLE
+    RETURN COALESCE((job).publish_intended_at, (job).delivery_authorized_at, (job).created_at);
+
+-- The names, rows, sums and approvers of some files of one delivery, which are given in their order. Sums of which a
+-- purge may have removed a part are left out.
+CREATE FUNCTION public.totals_of(senders public.export_jobs[]) RETURNS jsonb
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    last export_jobs := senders[cardinality(senders)];
+    -- Such a job's row need not describe the file that has arrived.
+    known export_jobs[] := ARRAY(SELECT sender FROM unnest(senders) AS sender WHERE NOT delivery_forgotten);
+    has_record boolean := EXISTS (SELECT FROM row_records WHERE destination_id = last.destination_id);
+    is_purged boolean := has_record AND EXISTS (
+        SELECT FROM unnest(known) AS sender, rows_carried_by(sender) AS carried
+        JOIN row_batches AS batch ON batch.id = carried.batch_id JOIN row_records AS record ON record.id = batch.record_id
+        WHERE batch.began_at <= record.purged_until);
+BEGIN
+    RETURN (
+        SELECT jsonb_build_object(
+            'job', coalesce(last.member_of, last.id), 'delivery_key', owed_key(last), 'at', time_of_leaving(last),
+            'files', coalesce(jsonb_agg(name ORDER BY ordinality) FILTER (WHERE name IS NOT NULL), '[]'),
+            'references', coalesce(jsonb_agg(DISTINCT reference) FILTER (WHERE reference IS NOT NULL), '[]'),
+            'rows', sum(rows),
+            'accepted_rows', sum(accepted_rows) FILTER (WHERE NOT is_refused),
+            'refused_rows', sum(CASE WHEN is_refused THEN rows WHEN result <> 'received' THEN refused_rows END),
+            'is_refused', coalesce(bool_or(is_refused), false),
+            'sums', CASE WHEN has_record AND NOT is_purged THEN sums_of(known) ELSE '[]' END,
+            'has_purged_sums', is_purged,
+            'is_forgotten', cardinality(known) < cardinality(senders),
+            'approved_by', coalesce(jsonb_agg(DISTINCT approver) FILTER (WHERE approver IS NOT NULL), '[]'))
+        FROM (SELECT sender.ordinality, coalesce(sender.expected_file_name, kept.name) AS name, reference_of(known[sender.ordinality]) AS reference,
+                     coalesce(sender.row_count, kept.row_count) AS rows, said.result, said.accepted_rows,
+                     CASE WHEN NOT said.is_disputed THEN said.refused_rows END AS refused_rows, said.result = 'refused' AS is_refused,
+                     coalesce(kept.approved_by, (SELECT approved_by FROM small_exports WHERE job_id = sender.id)) AS approver
+              FROM unnest(known) WITH ORDINALITY AS sender
+              LEFT JOIN kept_files AS kept ON kept.job_id = sender.id LEFT JOIN job_answers AS said ON said.job_id = sender.id) AS file);
+END $$;
+REVOKE ALL ON FUNCTION totals_of(senders export_jobs[]) FROM PUBLIC;
 
 -- The newest job of the key whose turn it is, unless that key is delivered or released.
 CREATE FUNCTION public.turn_holder(destination uuid) RETURNS uuid

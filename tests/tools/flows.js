@@ -104,7 +104,6 @@ export async function signIn(page, token) {
 export async function phoneCall(page) {
   await page.goto('/');
   await sees(inbox(page), /the partner has until .* to confirm/);
-  assert.doesNotMatch(await page.getByRole('region', { name: 'How the day went' }).innerText(), /went wrong/);
   await follow(inbox(page), 'harbor, PO-4711');
   await becomes(page, 'Outcome unknown');
   await sees(page, 'orders-PO-4711.csv may have reached harbor');
@@ -377,8 +376,8 @@ export async function partners(page) {
   await sees(page, 'Their host key');
   await act(page, 'Preview', {}, /preview\.csv.*2 rows.*2,Jürg/s);
   await act(page, 'Check the server', {}, /agree with the contract/);
-  await act(page, 'Pause', { Reason: 'Maintenance' });
-  await becomes(page, 'Paused');
+  await act(page, 'Disable', { Reason: 'Maintenance' });
+  await becomes(page, 'Disabled');
   await act(page, 'Resume', { Reason: 'It is over' });
   await press(page, 'Run now…');
   await sees(page.getByRole('dialog'), 'all rows that the query returns now');

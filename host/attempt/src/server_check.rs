@@ -159,5 +159,5 @@ fn describe_contradictions(context: &AttemptContext, against: &[&Finding]) -> St
 }
 
 fn resume_command(context: &AttemptContext) -> String {
-    format!("waybill destination resume {} --tenant {} --as YOU", context.destination.id, context.destination.tenant)
+    format!("waybill partner resume {} --tenant {} --as YOU", context.destination.id, context.destination.tenant)
 }

@@ -52,6 +52,10 @@ impl CustomerDatabase {
         Ok(())
     }
 
+    pub async fn run(&self, script: &str) -> anyhow::Result<()> {
+        self.psql("crm", script, &[]).await.map(drop)
+    }
+
     /// Runs a script that builds a partner's file in SQL, and selects its rows and its SHA-256.
     pub async fn compute_file(&self, script: &str, tenant: Tenant, country: &str) -> anyhow::Result<ComputedFile> {
         let variables = [format!("tenant={}", tenant.id), format!("country={country}")];

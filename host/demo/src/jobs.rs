@@ -108,7 +108,7 @@ impl Installation {
             replacement: Uuid,
         }
         let id = job.id.id.to_string();
-        let ReplaceOutput { replacement } = self.program.job(job.tenant, &["replace", &id, "--reason", reason]).await?;
+        let ReplaceOutput { replacement } = self.program.job(job.tenant, &["retry", &id, "--reason", reason]).await?;
         Ok(DemoJob { id: JobRef { id: replacement, ..job.id }, case: Case::Replacement, ..*job })
     }
 

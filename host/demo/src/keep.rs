@@ -7,6 +7,7 @@ use crate::directory::DemoDirectory;
 use crate::installation::Installation;
 use crate::jobs::Case;
 use crate::partners::PartnerSite;
+use crate::showcase::{AWAITING, SET};
 
 /// Leaves an unknown outcome to settle, and a running job to cancel. The console's browser tests do both.
 pub async fn leave_work(demo: &Installation) -> anyhow::Result<()> {
@@ -17,7 +18,7 @@ pub async fn leave_work(demo: &Installation) -> anyhow::Result<()> {
     Ok(())
 }
 
-pub fn instructions(demo: &Installation, directory: &DemoDirectory) -> String {
+pub fn instructions(demo: &Installation, directory: &DemoDirectory, link: &str) -> String {
     let socket = demo.customers.address.socket_directory.display();
     let mut commands = vec![
         format!("export WAYBILL_DATA={}", directory.data().display()),
@@ -33,10 +34,13 @@ pub fn instructions(demo: &Installation, directory: &DemoDirectory) -> String {
     }
     format!(
         "\nEverything keeps running until Ctrl-C, in {}.\n\n  {}\n\n\
-         In the console, PO-4711 has an unknown outcome to settle, and PO-4712 runs until you cancel it.\n\
-         Sign in, once and within an hour: {}\n",
+         In the console:\n  \
+         approve the payments of {AWAITING}\n  \
+         see the two payments that the bank has refused, and retry them\n  \
+         settle the unknown outcome of PO-4711\n  \
+         look at the set {SET}, and cancel PO-4712\n\n\
+         Sign in, once and within an hour: {link}\n",
         directory.path().display(),
-        commands.join("\n  "),
-        demo.sign_in_link.as_deref().unwrap_or_default()
+        commands.join("\n  ")
     )
 }

@@ -1,7 +1,8 @@
 //! `waybill demo`: real hosts deliver to private OpenSSH servers while things go wrong.
 //!
 //! `installation` starts the database, the servers and the hosts. `scenes` is what happens to the jobs. `checks` compares
-//! the record with what the partners' servers have, and `summary` prints the result. `keep` leaves work in the console.
+//! the record with what the partners' servers have, and `summary` prints the result. `showcase` and `keep` leave work
+//! in the console.
 //!
 //! The demo shows a few failures. The crash matrix and the chaos run of the tests cover all the others.
 
@@ -16,6 +17,7 @@ mod partners;
 mod program;
 mod proxy;
 mod scenes;
+mod showcase;
 mod summary;
 
 use std::path::PathBuf;
@@ -77,16 +79,22 @@ impl Demo {
         started: Instant,
         output: Output,
     ) -> anyhow::Result<()> {
+        if self.keep {
+            output.step("adding a bank with the example for SEPA, and a partner who gets a set of files")?;
+            showcase::add_partners(installation, directory).await?;
+        }
         let mut jobs = scenes::ordinary_day(installation, output).await?;
         jobs.extend(scenes::killed_worker(installation, output).await?);
 
         output.step("fetching every file with OpenSSH's sftp, and computing it again in PostgreSQL")?;
         let findings = checks::check(installation, &jobs, &directory.fetched()).await?;
-        Summary::new(installation, &jobs, findings, started).await?.print(output)?;
+        Summary::new(installation, &jobs, findings, started).await?.print(output, !self.keep)?;
 
         if self.keep {
-            keep::leave_work(installation).await?;
-            output.say(&keep::instructions(installation, directory))?;
+            output.say("")?;
+            let payments = Box::pin(showcase::deliver(installation, directory, output));
+            let (link, ()) = tokio::try_join!(payments, keep::leave_work(installation))?;
+            output.say(&keep::instructions(installation, directory, &link))?;
         }
         Ok(())
     }

@@ -16,6 +16,8 @@ use crate::customers::Tenant;
 
 /// Who creates, cancels and replaces the demo's jobs.
 const OPERATOR: &str = "demo@waybill.example";
+/// Who issues tokens. An approval with a token from the job's own author would be marked.
+pub const ADMIN: &str = "setup@waybill.example";
 
 /// This program, with the demo's configuration.
 pub struct Program {
@@ -25,11 +27,19 @@ pub struct Program {
 impl Program {
     /// Runs `waybill job` with these arguments, and returns the JSON that it prints.
     pub async fn job<T: DeserializeOwned>(&self, tenant: Tenant, arguments: &[&str]) -> anyhow::Result<T> {
+        self.run(&[&["job"], arguments, &["--tenant", tenant.name, "--as", OPERATOR]].concat(), None).await
+    }
+
+    /// Runs a command, and returns the JSON that it prints. With a host's address and a token, it works over the API.
+    pub async fn run<T: DeserializeOwned>(&self, arguments: &[&str], api: Option<(&str, &str)>) -> anyhow::Result<T> {
         let mut command = self.command()?;
-        command.arg("job").args(arguments).args(["--tenant", tenant.name, "--as", OPERATOR, "--json"]);
+        command.args(arguments).arg("--json");
+        if let Some((server, token)) = api {
+            command.env("WAYBILL_SERVER", server).env("WAYBILL_TOKEN", token);
+        }
         let output = command.output().await.context("a command could not be run")?;
         let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-        let failure = || format!("`waybill job {}` printed: {stdout}{stderr}", arguments.join(" "));
+        let failure = || format!("`waybill {}` printed: {stdout}{stderr}", arguments.join(" "));
         ensure!(output.status.success(), failure());
         serde_json::from_str(&stdout).with_context(failure)
     }

@@ -104,6 +104,6 @@ pub async fn killed_worker(demo: &mut Installation, output: Output) -> anyhow::R
     output.step(&format!("{}: its worker never passed the publish fence → Failed/NotDelivered", uploading.key))?;
     let replacement = demo.replace(&uploading, "The partner is still waiting for the file").await?;
     demo.wait_for_state(&replacement, "Completed").await?;
-    output.step(&format!("{}: a person replaces the job (waybill job replace) → Completed", uploading.key))?;
+    output.step(&format!("{}: a person retries the job (waybill job retry) → Completed", uploading.key))?;
     Ok([uploading, replacement, published])
 }

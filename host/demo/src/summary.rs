@@ -81,13 +81,13 @@ impl Summary {
         })
     }
 
-    /// Prints the summary, and then fails if a check has failed.
-    pub fn print(&self, output: Output) -> anyhow::Result<()> {
+    /// Prints the summary, and then fails if a check has failed. A console shows the explanations better than a terminal does.
+    pub fn print(&self, output: Output, with_explanations: bool) -> anyhow::Result<()> {
         let Findings { jobs, files_at_partners, checks, failures, .. } = &self.findings;
         if output.json {
             (output.print)(&serde_json::to_string_pretty(&command_line::document(self)?)?)?;
         }
-        for JobExplanation { command, story } in &self.explanations {
+        for JobExplanation { command, story } in self.explanations.iter().filter(|_| with_explanations) {
             output.say(&format!("\n$ {command}\n\n{}", story.in_full()))?;
         }
         output.say(&format!("\n{}", self.table()))?;

@@ -111,6 +111,9 @@ pub enum Action {
         #[serde(flatten)]
         job: JobRef,
         file_removed: bool,
+        /// The outcome is unknown, so the partner may get the file twice.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_unknown: bool,
     },
     Create {
         tenant: Uuid,

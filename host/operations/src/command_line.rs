@@ -32,55 +32,48 @@ fn known_part(action: &Action) -> String {
     // A whole id needs no tenant, and means the same job even after its key has got a replacement.
     let on = |verb: &str, job: &JobRef| format!("job {verb} {}", job.id);
     let named = |attempt: &Option<Uuid>| attempt.map_or_else(String::new, |id| format!(" --attempt {id}"));
+    let outcome = |outcome: &Outcome| match outcome {
+        Outcome::Completed => "--outcome delivered",
+        Outcome::NotDelivered => "--outcome not-delivered",
+    };
     match action {
-        Action::Show(job) => on("show", job),
-        Action::Explain(job) => on("explain", job),
+        Action::Show(job) | Action::Explain(job) => on("explain", job),
         Action::Watch(job) => on("watch", job),
         Action::Look(job) => on("look", job),
-        Action::Dismiss(job) => on("dismiss", job),
         Action::Approve { job, checksum: None, .. } => on("approve", job),
         Action::Approve { job, checksum: Some(checksum), .. } => {
             format!("{} --checksum {checksum}", on("approve", job))
         }
-        Action::ReleaseTurn(job) => on("release", job),
-        Action::GiveUp { job, .. } => on("give-up", job),
-        Action::ReleaseRows { job, .. } => format!("row release --job {}", job.id),
+        Action::Dismiss(job) | Action::ReleaseTurn(job) | Action::GiveUp { job, .. } => on("give-up", job),
+        Action::ReleaseRows { job, .. } | Action::ReleaseRefusedRows { job, .. } => on("retry", job),
         Action::ListOwedRows { tenant, destination } => format!("row owed {destination} --tenant {tenant}"),
         Action::AnswerQuestion { tenant, destination } => {
-            format!("row confirm {destination} --tenant {tenant} --answer YES_OR_NO")
+            format!("partner resume {destination} --tenant {tenant} --answer YES_OR_NO")
         }
         Action::Adopt(job) => on("adopt", job),
         Action::Resend(job) => on("resend", job),
-        Action::ReleaseRefusedRows { job, .. } => format!("row release --job {} --refused", job.id),
         Action::Cancel(job) => on("cancel", job),
         Action::StartNow { job, version } => format!("{} --version {version} --no-not-before", on("edit", job)),
         Action::Edit { job, version } => format!("{} --version {version}", on("edit", job)),
-        Action::Reconcile { job, attempt, outcome } => {
-            let outcome = match outcome {
-                Outcome::Completed => "completed",
-                Outcome::NotDelivered => "not-delivered",
-            };
-            format!("{}{} --outcome {outcome}", on("reconcile", job), named(attempt))
+        Action::Reconcile { job, attempt, outcome: to } => {
+            format!("{}{} {}", on("settle", job), named(attempt), outcome(to))
         }
         Action::Correct { job, attempt, to } => {
-            let edge = match to {
-                Outcome::Completed => "--from failed --to completed",
-                Outcome::NotDelivered => "--from completed --to failed",
-            };
-            format!("{}{} {edge}", on("correct", job), named(attempt))
+            format!("{}{} {} --anyway", on("settle", job), named(attempt), outcome(to))
         }
-        Action::Replace { job, file_removed: false } => on("replace", job),
-        Action::Replace { job, file_removed: true } => format!("{} --file-removed", on("replace", job)),
+        Action::Replace { job, file_removed, is_unknown } => {
+            let verb = if *is_unknown { on("resend", job) + " --anyway" } else { on("retry", job) };
+            if *file_removed { verb + " --file-removed" } else { verb }
+        }
         Action::Create { tenant, destination: None, .. } => format!("job create --tenant {tenant}"),
         Action::Create { tenant, destination: Some(id), .. } => {
             format!("job create --tenant {tenant} --destination {id}")
         }
         Action::ListJobs { tenant } => format!("job list --tenant {tenant}"),
-        Action::ListDestinations { tenant } => format!("destination list --tenant {tenant}"),
+        Action::ListDestinations { tenant } => format!("partner list --tenant {tenant}"),
         Action::CheckServer { destination, .. } => format!("partner check {destination}"),
-        Action::EnableDestination { tenant, destination } => format!("partner enable {destination} --tenant {tenant}"),
-        Action::ResumeDestination { tenant, destination } => {
-            format!("destination resume {destination} --tenant {tenant}")
+        Action::EnableDestination { tenant, destination } | Action::ResumeDestination { tenant, destination } => {
+            format!("partner resume {destination} --tenant {tenant}")
         }
         Action::AcceptLoss => "database accept --help".to_owned(),
     }
@@ -103,7 +96,7 @@ const fn option(input: Input) -> (&'static str, &'static str) {
         Input::FileRemoved => ("--file-removed", ""),
         Input::Checksum => ("--checksum", "SHA256"),
         Input::FileOfSet => ("--file", "NAME"),
-        Input::Rows => ("--rows", "OWED_HELD_OR_WRITTEN-OFF"),
+        Input::Rows => ("--rows", "OWED_OR_HELD_OR_WRITTEN-OFF"),
         Input::Anyway => ("--anyway", ""),
         Input::Actor => ("--as", "YOU"),
     }

@@ -152,7 +152,7 @@ impl Automation {
         let schedules = self.schedules.iter().map(|one| {
             let (destination, name) = (&one.destination_name, &one.name);
             let (state, verb) = if one.waits {
-                (format!("waits for `waybill schedule resume {destination} {name} --last TIME`"), "would")
+                (format!("waits for `waybill partner resume {destination} --schedule {name} --last-run TIME`"), "would")
             } else {
                 ("goes on".to_owned(), "will")
             };
@@ -170,18 +170,23 @@ impl Automation {
         let counters = self.counters.iter().map(|one| {
             let destination = &one.destination_name;
             let state = if one.waits {
-                format!("waits for `waybill destination serial {destination} --last NUMBER`, and so do the jobs that it numbers")
+                format!(
+                    "waits for `waybill partner serial {destination} --last NUMBER`, and so do the jobs that it numbers"
+                )
             } else {
                 "goes on".to_owned()
             };
-            let last = one.last.map_or_else(|| "No number is on record.".to_owned(), |last| format!("The last number on record is {last}."));
+            let last = one.last.map_or_else(
+                || "No number is on record.".to_owned(),
+                |last| format!("The last number on record is {last}."),
+            );
             let text = format!("The counter of {destination} {state}. {last}");
             AutomationLine { tenant: one.tenant, destination: one.destination, waits: one.waits, text }
         });
         let orders = self.standing_orders.iter().map(|one| {
             let (destination, keys) = (&one.destination_name, named(&one.delivery_keys));
             let state = if one.waits {
-                format!("waits for `waybill destination standing-order {destination} --times {}`", one.times)
+                format!("waits for `waybill job retry --destination {destination} --automatically {}`", one.times)
             } else {
                 "goes on".to_owned()
             };
@@ -225,7 +230,7 @@ fn line_of_rows(rows: &RowsInHold) -> AutomationLine {
             let lacking =
                 if why == RowsWait::Restored { "in the time that was lost" } else { "before it had this row_key" };
             format!(
-                "The record of rows of {destination} waits for `waybill row confirm {destination} --reason WORDS`, and so do its jobs. \
+                "The record of rows of {destination} waits for `waybill partner resume {destination} --rows-complete --reason WORDS`, and so do its jobs. \
                  First add the rows that left {lacking} with `waybill row skip {destination} --keys FILE`, or they leave again."
             )
         }
@@ -253,7 +258,7 @@ pub async fn warnings(pool: &Pool, acceptance: &LossAcceptance) -> Result<String
         if standing && acceptance.fences_intact {
             let text = format!(
                 "commits were lost: {known}. Nothing was recorded. Settle the jobs that were delivered with \
-                 `waybill job reconcile`, and accept the loss without --standing"
+                 `waybill job settle`, and accept the loss without --standing"
             );
             return Err(OperationError::conflict("DeliveryForgotten", Message::new(text)));
         }

@@ -159,7 +159,7 @@ impl Examination {
                         one.queued
                     ))
                 }),
-                "Its jobs wait for a person. Fix the cause, then run `waybill destination resume`.",
+                "Its jobs wait for a person. Fix the cause, then run `waybill partner resume`.",
             ),
             problem(
                 "unserved",

@@ -103,13 +103,13 @@ pub fn is_overdue(state: &ScheduleState) -> bool {
 pub fn problem(state: &ScheduleState, open: &[OpenPeriod]) -> Option<&'static str> {
     let has = |cause| open.iter().any(|period| period.cause == cause);
     Some(if state.held {
-        "the database was restored, or a host with an older bundle brought the schedule back; it waits until a person states its last run: `waybill schedule resume --help`"
+        "the database was restored, or a host with an older bundle brought the schedule back; it waits until a person states its last run: `waybill partner resume NAME --last-run TIME`"
     } else if is_overdue(state) {
         "it is overdue: no host with the role upkeep has its bundle, with this schedule and its queries; see `waybill doctor`"
     } else if has(Cause::NoJob) {
-        "a run got no job; create one with `waybill schedule send-period`, or use `waybill schedule skip-period` if the partner has those rows"
+        "a run got no job; create one with `waybill job retry --destination NAME --schedule NAME`, or use `waybill job give-up --destination NAME --schedule NAME` if the partner has those rows"
     } else if has(Cause::Removed) {
-        "it was removed; put it back to export the time since its last period, or close that with `waybill schedule skip-period`"
+        "it was removed; put it back to export the time since its last period, or close that with `waybill job give-up --destination NAME --schedule NAME`"
     } else {
         return None;
     })

@@ -234,7 +234,8 @@ mod tests {
 
     #[test]
     fn what_names_a_command_is_left_out() {
-        let text = "It waits; see `waybill doctor`. Approve it. `waybill schedule approve-query` does that for all.";
+        let text =
+            "It waits; see `waybill doctor`. Approve it. `waybill partner resume NAME --new-query` does that for all.";
         assert_eq!(without_commands(text), "It waits. Approve it.");
     }
 }

@@ -133,25 +133,25 @@ impl RowsWait {
     pub const fn sentence(self) -> &'static str {
         match self {
             Self::Restored => {
-                "The database was restored, so the record of rows may lack some that have left. Jobs wait until a person has added them with `waybill row skip --keys`, and has run `waybill row confirm`."
+                "The database was restored, so the record of rows may lack some that have left. Jobs wait until a person has added them with `waybill row skip --keys`, and has run `waybill partner resume --rows-complete`."
             }
             Self::EarlierFiles => {
-                "The destination has sent files before it had this row_key, and their rows would leave again. Jobs wait until a person has recorded them with `waybill row skip --keys`, and has run `waybill row confirm`."
+                "The destination has sent files before it had this row_key, and their rows would leave again. Jobs wait until a person has recorded them with `waybill row skip --keys`, and has run `waybill partner resume --rows-complete`."
             }
             Self::OtherReceiver => {
-                "The destination has a new address. Is this the same receiver? If yes, rows that have left stay withheld. If no, every row that the query returns goes to the new receiver, also those that were written off or held. Jobs wait for `waybill row confirm --answer yes|no`."
+                "The destination has a new address. Is this the same receiver? If yes, rows that have left stay withheld. If no, every row that the query returns goes to the new receiver, also those that were written off or held. Jobs wait for `waybill partner resume --answer yes|no`."
             }
             Self::OtherSource => {
-                "A query reads another database. Does it have the same rows under the same keys? If yes, rows that have left stay withheld. If no, every row that the query returns leaves. Jobs wait for `waybill row confirm --answer yes|no`."
+                "A query reads another database. Does it have the same rows under the same keys? If yes, rows that have left stay withheld. If no, every row that the query returns leaves. Jobs wait for `waybill partner resume --answer yes|no`."
             }
             Self::OtherKeyType => {
-                "A column of the row_key has another type. Is every key spelt exactly as before, with the same blanks and zeros? If yes, the record goes on. If no, a new record begins, to which you add the rows that have left. Jobs wait for `waybill row confirm --answer yes|no`."
+                "A column of the row_key has another type. Is every key spelt exactly as before, with the same blanks and zeros? If yes, the record goes on. If no, a new record begins, to which you add the rows that have left. Jobs wait for `waybill partner resume --answer yes|no`."
             }
             Self::Takeover => {
-                "Another destination has sent rows under this name or to this folder. Does this one send the same rows to the same receiver, in its place? If yes, it takes over the record of rows. If no, every row that the query returns leaves. Jobs wait for `waybill row confirm --answer yes|no`."
+                "Another destination has sent rows under this name or to this folder. Does this one send the same rows to the same receiver, in its place? If yes, it takes over the record of rows. If no, every row that the query returns leaves. Jobs wait for `waybill partner resume --answer yes|no`."
             }
             Self::Purged => {
-                "A job has new parameters, and a purge has forgotten old rows. Has the partner got the old rows that these parameters select? If yes, the query goes on from the last file. If no, it begins in 1970, and forgotten rows leave again. Jobs wait for `waybill row confirm --answer yes|no`."
+                "A job has new parameters, and a purge has forgotten old rows. Has the partner got the old rows that these parameters select? If yes, the query goes on from the last file. If no, it begins in 1970, and forgotten rows leave again. Jobs wait for `waybill partner resume --answer yes|no`."
             }
         }
     }

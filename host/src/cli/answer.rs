@@ -1,8 +1,11 @@
 //! `waybill answer`: the files in which partners answer, and a person's decisions about those that fit no job.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
+use serde_json::json;
 use waybill_api::requests::answers::{DismissAnswer, DownloadAnswer, FetchAnswers, ListAnswers, ShowAnswer, TieAnswer};
+use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::fields::{Limit, Words};
 use waybill_operations::answers::{AnswerDetails, part_in_words, result_of_part, state_in_words};
 use waybill_operations::words::{bounded, counted};
@@ -10,9 +13,12 @@ use waybill_rules::job::status::Role;
 use waybill_store::answers::read::{AnswerState, FetchedAnswer};
 
 use super::arguments::{By, Tenant, job_name, words};
-use super::backend::Backend;
+use super::backend::{Backend, Session};
 use super::output::{Ended, Output};
 use super::saved_files::{self, require_free};
+
+const POLL_EVERY: Duration = Duration::from_millis(300);
+const FETCH_WITHIN: Duration = Duration::from_mins(2);
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum AnswerCommand {
@@ -76,9 +82,13 @@ Exit code 0: it needs no person any more; 3: no such answer."
         by: By,
     },
     /// Have a host list a destination's answers now, and read again those that it could not read.
-    #[command(after_help = "Example:\n  waybill answer fetch acme --as ada@example.com\n\n\
-Exit code 0: requested; 3: no such destination; 4: its bundle has no [answers].")]
+    #[command(after_help = "Example:\n  waybill answer fetch acme --as ada@example.com --wait\n\n\
+Exit code 0: requested (or fetched, with --wait); 3: no such destination; 4: its bundle has no [answers]; 5: no host has \
+fetched them within two minutes.")]
     Fetch {
+        /// Wait until a host has done so, and list the newest answers.
+        #[arg(long)]
+        wait: bool,
         /// The destination's name or id.
         destination: String,
         #[command(flatten)]
@@ -132,7 +142,11 @@ impl AnswerCommand {
                 let request = DismissAnswer { answer, and_earlier, reason: Words(reason) };
                 output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
             }
-            Self::Fetch { destination, tenant, by } => {
+            Self::Fetch { destination, tenant, by, wait: true } => {
+                let session = backend.open(Role::Api, &tenant, Some(&by)).await?;
+                Box::pin(fetch_and_list(&session, &destination, output)).await
+            }
+            Self::Fetch { destination, tenant, by, wait: false } => {
                 let requested = backend.ask(&tenant, Some(&by), FetchAnswers { destination }).await?;
                 output.done(&requested, " `waybill answer list` shows what it finds.")
             }
@@ -157,6 +171,41 @@ impl AnswerCommand {
             }
         }
     }
+}
+
+async fn fetch_and_list(session: &Session, destination: &str, output: Output) -> anyhow::Result<Ended> {
+    let destination = || destination.to_owned();
+    let folder = async || anyhow::Ok(session.call(ShowDestination { destination: destination() }).await?.answers);
+    let listed_at = async || anyhow::Ok(folder().await?.and_then(|folder| folder.listed_at));
+    let fetched = async {
+        // A round begins with a listing, and rounds follow each other. So the second listing shows that the first round is over.
+        for _ in 0..2 {
+            let before = listed_at().await?;
+            session.call(FetchAnswers { destination: destination() }).await?;
+            while listed_at().await? == before {
+                tokio::time::sleep(POLL_EVERY).await;
+            }
+        }
+        loop {
+            let request =
+                ListAnswers { destination: Some(destination()), needs_person: false, limit: Limit(5), cursor: None };
+            let page = session.call(request).await?;
+            if page.items.iter().all(|one| one.state != AnswerState::Reading) {
+                return anyhow::Ok(page);
+            }
+            tokio::time::sleep(POLL_EVERY).await;
+        }
+    };
+    output.say("Waiting for a host to fetch the answers…")?;
+    let Ok(page) = tokio::time::timeout(FETCH_WITHIN, fetched).await else {
+        let why = folder().await?.and_then(|folder| folder.problem);
+        let why = why.unwrap_or_else(|| "`waybill doctor` says whether a host serves the destination".to_owned());
+        output.outcome("NotFetched", &format!("The answers are not all fetched and read yet: {why}"), json!({}))?;
+        return Ok(Ended::TryAgain);
+    };
+    let page = page?;
+    output.answer(&page, || listed(&page.items, None, false))?;
+    Ok(Ended::Done)
 }
 
 fn listed(answers: &[FetchedAnswer], next: Option<&str>, needs_person: bool) -> String {
@@ -202,7 +251,11 @@ fn in_words(AnswerDetails { answer, sentence, parts }: &AnswerDetails, tenant: O
         lines.push(if answer.state == AnswerState::Unreadable {
             let destination = answer.destination;
             format!(
-                "\nNext: Fix the cause, then have it read again.\n  waybill answer fetch {destination}{tenant} --as YOU"
+                "\nNext: Read it yourself.\n  waybill answer download {id} --output .{tenant} --as YOU\n\
+                 If it returns or refuses rows that are to leave again, resend each of them, and then dismiss the answer.\n  \
+                 waybill row resend {destination} KEY{rest}\n\
+                 If a setting or a key kept it from being read, fix that, and have it read again.\n  \
+                 waybill answer fetch {destination}{tenant} --as YOU"
             )
         } else {
             let part = if answer.untied_parts > 1 { " --part N" } else { "" };

@@ -19,7 +19,7 @@ const LISTS_CHANGES: [&str; 3] = ["destination.register", "destination.change", 
 waybill audit --action job.reconcile --since 2026-01-01 --csv --as ada@example.com > settlements.csv"
 )]
 pub(super) struct Audit {
-    /// Only entries about this: a delivery key, a job's whole id, or a destination.
+    /// Only entries about this: a delivery key, a job's whole id, or a partner or destination with all its jobs.
     #[arg(long)]
     target: Option<String>,
     /// Only entries of the person or token with exactly this name.

@@ -14,6 +14,7 @@ use waybill_api::requests::kept_files::PreviewKeptFile;
 use waybill_api::requests::partners::{PreviewFile, TryQuery};
 use waybill_api::{Call, Caller, Gateway, Operation, Route};
 use waybill_operations::jobs::kept::Download;
+use waybill_operations::{OperationError, Refusal};
 use waybill_rules::access::Grants;
 use waybill_rules::job::status::Role;
 use waybill_service::app;
@@ -248,4 +249,9 @@ impl Session {
             })
         })
     }
+}
+
+/// True if a request was refused, and in the wanted way.
+pub(super) fn is_refusal(error: &anyhow::Error, is_wanted: impl Fn(&Refusal) -> bool) -> bool {
+    matches!(error.downcast_ref(), Some(OperationError::Refused(refusal)) if is_wanted(refusal))
 }

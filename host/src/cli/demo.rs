@@ -15,7 +15,7 @@ It needs PostgreSQL's server and client, and OpenSSH's server and client. It lis
 loopback only, and takes everything down at its end."
 )]
 pub struct Demo {
-    /// Leave everything running until Ctrl-C, and show how to explore it.
+    /// Also pay through a bank and deliver a set. Then leave everything running until Ctrl-C, with work to do in the console.
     #[arg(long)]
     keep: bool,
     /// Use csv-builder.wasm and sftp-destination.wasm of this directory instead of the built-in plugins.

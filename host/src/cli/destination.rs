@@ -1,15 +1,16 @@
-//! `waybill destination`: the status of a tenant's destinations, and resuming one after a fix.
+//! `waybill destination`, which `waybill partner` has superseded, and the list of a tenant's destinations.
 
 use comfy_table::Table;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
+use waybill_api::requests::destinations;
 use waybill_api::requests::fields::Words;
-use waybill_api::requests::{destinations, partners};
 use waybill_operations::destinations::{DestinationSummary, status_word};
 use waybill_operations::words::bounded;
 
-use crate::cli::arguments::{By, Tenant, pair, words};
+use crate::cli::arguments::{By, Tenant, words};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
+use crate::cli::partner::sample::Sample;
 use crate::cli::partner::switch::Switch;
 use crate::cli::partner::{details, preview, run_now};
 
@@ -83,7 +84,7 @@ Exit code 0: shown or recorded; 3: no such destination."
 #[derive(Debug, clap::Args)]
 pub(super) struct List {
     #[command(flatten)]
-    tenant: Tenant,
+    pub tenant: Tenant,
 }
 
 #[derive(Debug, clap::Args)]
@@ -117,7 +118,7 @@ impl DestinationCommand {
 }
 
 impl List {
-    async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let rows = backend.ask(&self.tenant, None, destinations::ListDestinations {}).await?;
         output.answer(&rows, || {
             if rows.is_empty() {
@@ -153,47 +154,6 @@ impl Resume {
         let resumed = backend.ask(&self.tenant, Some(&self.by), request).await?;
         output.answer(&resumed, || resumed.sentence.clone())?;
         Ok(if resumed.about.woken.is_some() { Ended::Done } else { Ended::Refused })
-    }
-}
-
-#[derive(Debug, clap::Args)]
-pub(super) struct Sample {
-    /// The destination's name or id.
-    destination: String,
-    /// The query's name. Not needed if there is only one.
-    #[arg(long)]
-    query: Option<String>,
-    /// A parameter of the query. Repeat for several.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
-    scope: Vec<(String, String)>,
-    /// How many rows, up to 100.
-    #[arg(long, default_value_t = 5)]
-    rows: u8,
-    #[command(flatten)]
-    tenant: Tenant,
-    #[command(flatten)]
-    by: By,
-}
-
-impl Sample {
-    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let request = partners::TryQuery {
-            destination: self.destination,
-            query: self.query,
-            scope: self.scope.into_iter().collect(),
-            rows: Some(self.rows),
-        };
-        let sample = backend.ask(&self.tenant, Some(&self.by), request).await?;
-        let rows = sample.rows.iter().map(|row| row.iter().map(|value| value.as_deref().unwrap_or("NULL")));
-        let note = if sample.may_be_withheld {
-            "\nRows that have left are shown too. `waybill destination preview` shows only those that are due."
-        } else {
-            ""
-        };
-        output.answer(&sample, || {
-            Table::new().load_style(UTF8_HORIZONTAL_ONLY).set_header(&sample.columns).add_rows(rows).to_string() + note
-        })?;
-        Ok(Ended::Done)
     }
 }
 

@@ -1,7 +1,7 @@
-//! `waybill job approve`, `job release`, `job adopt`, `job remove-file` and `destination serial`.
+//! `waybill job approve`, `job give-up`, `job adopt`, `job remove-file` and `partner serial`.
 
 use waybill_api::requests::fields::Words;
-use waybill_api::requests::holds::{ApproveJob, ReleaseTurn};
+use waybill_api::requests::holds::ReleaseTurn;
 use waybill_api::requests::kept_files::RemoveKeptFile;
 use waybill_api::requests::replacements::AdoptFile;
 use waybill_api::requests::serial::{NumberDecision, ShowSerial, StateSerial};
@@ -23,23 +23,6 @@ pub(super) struct WaitingJob {
     by: By,
 }
 
-#[derive(Debug, clap::Args)]
-pub(super) struct Approve {
-    #[command(flatten)]
-    waiting: WaitingJob,
-    /// The checksum of the kept file or set that you have looked at, as `job files` shows it. A second person must name it.
-    #[arg(long, value_name = "SHA256")]
-    checksum: Option<String>,
-}
-
-impl Approve {
-    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let WaitingJob { target, reason, by } = self.waiting;
-        let request = ApproveJob { job: target.job, reason: Words(reason), checksum: self.checksum };
-        output.done(&backend.ask(&target.tenant, Some(&by), request).await?, "")
-    }
-}
-
 impl WaitingJob {
     pub async fn remove_file(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let request = RemoveKeptFile { job: self.target.job, reason: Words(self.reason) };
@@ -51,7 +34,10 @@ impl WaitingJob {
         let adopted = backend.ask(&self.target.tenant, Some(&self.by), request).await?;
         output.done(
             &adopted,
-            &format!("\n  {}", command(&Action::Replace { job: adopted.about.job, file_removed: false })),
+            &format!(
+                "\n  {}",
+                command(&Action::Replace { job: adopted.about.job, file_removed: false, is_unknown: false })
+            ),
         )
     }
 

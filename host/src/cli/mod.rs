@@ -94,7 +94,10 @@ struct Common {
 #[derive(Debug, Subcommand)]
 enum Command {
     Status(status::Status),
-    /// Create, follow, edit, cancel and settle jobs.
+    /// Add a partner, preview and send its file, and check its books.
+    #[command(subcommand)]
+    Partner(partner::PartnerCommand),
+    /// Explain a delivery; approve, retry, resend, settle or give it up.
     #[command(subcommand)]
     Job(job::JobCommand),
     /// Find the file that carried a row; skip rows, or let them leave again.
@@ -105,15 +108,12 @@ enum Command {
     Answer(answer::AnswerCommand),
     Console(console::Console),
     Doctor(doctor::Doctor),
-    /// List destinations; disable or enable one, or resume it after a fix.
-    #[command(subcommand)]
+    /// `waybill partner` has superseded these commands, which keep working.
+    #[command(subcommand, hide = true)]
     Destination(destination::DestinationCommand),
-    /// Show when jobs are created by themselves.
-    #[command(subcommand)]
+    /// `waybill partner show`, `partner resume`, `job retry` and `job give-up` have superseded these commands, which keep working.
+    #[command(subcommand, hide = true)]
     Schedule(schedule::ScheduleCommand),
-    /// Add, list and check partners; enable or disable destinations.
-    #[command(subcommand)]
-    Partner(partner::PartnerCommand),
     Audit(audit::Audit),
     /// Run a host: deliver jobs, recover interrupted ones, watch the partners directory.
     ///
@@ -164,7 +164,7 @@ Exit code 0: stopped by a signal; 1: it could not start, or its private PostgreS
     /// Create, build, test and inspect a partner bundle. Needs no database.
     #[command(subcommand)]
     Plugin(plugin::PluginCommand),
-    /// Run the demonstration: private PostgreSQL and OpenSSH, 16 jobs, a worker killed on purpose.
+    /// See Waybill at work: payments to approve, a bank's answer, a set of files and an unknown outcome.
     Demo(demo::Demo),
     #[command(flatten)]
     Manual(manual::ManualCommand),
@@ -180,7 +180,10 @@ pub fn main() -> ExitCode {
     // a plugin says as it fails is in the report.
     let draws = matches!(
         command,
-        Command::Demo(_) | Command::Plugin(_) | Command::Config(_) | Command::Partner(partner::PartnerCommand::Add(_))
+        Command::Demo(_)
+            | Command::Plugin(_)
+            | Command::Config(_)
+            | Command::Partner(partner::PartnerCommand::Add(_) | partner::PartnerCommand::Preview(_))
     );
     let quiet = "error,sqlx=error,guest=off,waybill::service::variables=warn";
     let filter = common.log.as_deref().unwrap_or(if draws { quiet } else { "info" });

@@ -10,6 +10,8 @@ use waybill_operations::RefusalKind;
 use waybill_operations::command_line::document;
 use waybill_rules::shown::{shown, visible_json};
 
+use super::arguments::UsageError;
+
 /// Where a command's answer goes.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Output {
@@ -73,6 +75,23 @@ impl Output {
             Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(false),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Refuses a command that would have to ask, if nobody can answer.
+    pub fn require_terminal(self) -> Result<(), UsageError> {
+        if self.json || !std::io::stdin().is_terminal() {
+            let advice = "there is no terminal to confirm at; list the jobs with --dry-run and name them, or add --yes";
+            return Err(UsageError(advice.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Asks a question to which the answer is no, unless the person types yes.
+    pub fn confirms(self, question: &str) -> anyhow::Result<bool> {
+        self.say(&format!("{question} [y/N]"))?;
+        let mut answer = String::new();
+        std::io::stdin().read_line(&mut answer)?;
+        Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
     }
 
     /// Prints an error with its causes. Nothing is left to do if standard error is closed too.

@@ -1,4 +1,4 @@
-//! `waybill row balance` and `waybill row owed`: what a destination owes.
+//! `waybill partner balance` and `waybill row owed`: what a destination owes.
 
 use std::time::Duration;
 

@@ -8,8 +8,10 @@ use waybill_rules::job::status::Role;
 use waybill_service::config::{password, password_file, password_variable};
 use waybill_store::{PasswordForm, read_secret};
 
+type Passwords = Vec<(Role, String)>;
+
 /// Returns each login's password. Missing ones are generated, and the lines that the file needs for them come second.
-pub(super) fn complete(path: &Path) -> anyhow::Result<(Vec<(Role, String)>, Option<String>)> {
+pub(super) fn complete(path: &Path) -> anyhow::Result<(Passwords, Option<String>)> {
     let text = match std::fs::read_to_string(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         read => read?,

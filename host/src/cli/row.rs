@@ -45,13 +45,8 @@ pub(super) enum RowCommand {
         #[command(flatten)]
         by: By,
     },
-    /// Check the record against the source, and say how many rows are delivered, on the way, owed and written off.
-    ///
-    /// It sends nothing. It finds the rows that no run would take, such as those that were entered late.
-    #[command(
-        after_help = "Examples:\n  waybill row balance acme\n  waybill row balance acme --send --reason 'entered late'\n\n\
-Exit code 0: no owed row needs a person; 4: some do; 5: the source could not be read."
-    )]
+    /// Check the record against the source.
+    #[command(hide = true, after_help = "`waybill partner balance` has superseded this command, which keeps working.")]
     Balance(Balance),
     /// List the rows that a destination owes, and why.
     ///
@@ -77,9 +72,14 @@ waybill row skip acme --keys received.csv --reason 'the partner has listed them'
         anyway: bool,
     },
     /// Let rows that count as sent leave again, with the next file for which the query returns them.
-    #[command(after_help = "Examples:\n  waybill row release acme 4711 4712 --reason 'the bank has returned them'\n  \
-waybill row release acme --job payments-0612 --reason 'the bank has discarded the file' --dry-run\n  \
-waybill row release --job payments-0612 --refused --reason 'the accounts are corrected'")]
+    ///
+    /// For exactly the rows that a partner has refused, use `waybill job retry`.
+    #[command(
+        name = "resend",
+        alias = "release",
+        after_help = "Examples:\n  waybill row resend acme 4711 4712 --reason 'the bank has returned them'\n  \
+waybill row resend --job payments-0612 --reason 'the bank has discarded the file' --dry-run"
+    )]
     Release {
         /// The destination's name or id. Not needed with --job.
         #[arg(required_unless_present = "job")]
@@ -93,16 +93,14 @@ waybill row release --job payments-0612 --refused --reason 'the accounts are cor
         #[arg(long, value_parser = job_name, conflicts_with_all = ["key", "key_file"])]
         job: Option<String>,
         /// Of the job's rows, release only those that the partner has refused.
-        #[arg(long, requires = "job", conflicts_with_all = ["key", "key_file", "query"])]
+        #[arg(long, hide = true, requires = "job", conflicts_with_all = ["key", "key_file", "query"])]
         refused: bool,
         /// Release all rows of a file that is refused in part, because the partner confirms that they have taken none.
         #[arg(long, requires = "job", conflicts_with = "refused")]
         anyway: bool,
     },
     /// State that the record lacks no row that has left, or answer the question for which jobs wait.
-    ///
-    /// Jobs wait after a restore, and when the key, the receiver or the source has changed.
-    #[command(after_help = "Example:\n  waybill row confirm acme --reason 'compared with the list from the partner'")]
+    #[command(hide = true, after_help = "`waybill partner resume` has superseded this command, which keeps working.")]
     Confirm {
         /// The destination's name or id.
         destination: String,

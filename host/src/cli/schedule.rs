@@ -1,7 +1,8 @@
-//! `waybill schedule`.
+//! `waybill schedule`, which `partner show`, `partner resume`, `job retry` and `job give-up` have superseded.
 
 use std::collections::BTreeSet;
 
+use waybill_api::Operation as _;
 use waybill_api::requests::fields::Words;
 use waybill_api::requests::periods::{ApproveQuery, SendPeriod, SkipPeriod};
 use waybill_api::requests::schedules::{ListSchedules, ResumeSchedule, ScheduleSummary};
@@ -60,6 +61,8 @@ pub(super) enum ScheduleCommand {
         /// The job's delivery key; by default the one that a schedule without `key` would give it.
         #[arg(long)]
         key: Option<String>,
+        #[command(flatten)]
+        waiting: super::job::Waiting,
     },
     /// Close an open period without a job, also that of a removed schedule.
     #[command(
@@ -109,9 +112,17 @@ impl ScheduleCommand {
                 let request = ResumeSchedule { destination, schedule, last, exactly, reason: Words(reason) };
                 output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
             }
-            Self::SendPeriod { decision: PeriodDecision { destination, schedule, reason, tenant, by }, start, key } => {
+            Self::SendPeriod {
+                decision: PeriodDecision { destination, schedule, reason, tenant, by },
+                start,
+                key,
+                waiting,
+            } => {
                 let request = SendPeriod { destination, schedule, start, delivery_key: key, reason: Words(reason) };
-                output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
+                let session = backend.open(SendPeriod::ROUTE.login, &tenant, Some(&by)).await?;
+                let done = session.call(request).await?;
+                let text = format!("{}: {}", done.outcome, done.sentence);
+                waiting.after(&session, output, &done, text, &done.about.jobs).await
             }
             Self::SkipPeriod { decision: PeriodDecision { destination, schedule, reason, tenant, by }, start } => {
                 let request = SkipPeriod { destination, schedule, start, reason: Words(reason) };
@@ -137,7 +148,13 @@ fn in_words(all: &[ScheduleSummary]) -> String {
             if one.removed { "removed".to_owned() } else { one.next_runs.join("\n") },
         ]
     });
-    let mut lines = vec![table(["schedule", "when", "last run", "next runs"], rows).to_string()];
+    let table = table(["schedule", "when", "last run", "next runs"], rows).to_string();
+    [table].into_iter().chain(remarks(all)).collect::<Vec<_>>().join("\n")
+}
+
+/// A line for each problem, open period and warning.
+pub(super) fn remarks(all: &[ScheduleSummary]) -> Vec<String> {
+    let mut lines = Vec::new();
     for one in all {
         let (destination, name) = (&one.destination_name, &one.name);
         lines.extend(one.problem.iter().map(|problem| format!("{destination} {name}: {problem}")));
@@ -153,5 +170,5 @@ fn in_words(all: &[ScheduleSummary]) -> String {
         .flat_map(|one| one.warnings.iter().map(|warning| format!("{}: {warning}", one.destination_name)))
         .collect();
     lines.extend(warnings);
-    lines.join("\n")
+    lines
 }

@@ -1,10 +1,12 @@
-//! Runs the commands of `docs/tutorial.md` in one shell, and compares what they print with what the page shows.
+//! Runs the commands of the tutorial and of the walkthrough, each in one shell, and compares what they print with what the page shows.
 
 use std::fs::{self, File, Permissions};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
+
+use waybill_tests::repository;
 
 /// Printed after each block of commands, to tell their outputs apart.
 const END_OF_STEP: &str = "-- end of step --";
@@ -20,19 +22,44 @@ struct Step<'a> {
 }
 
 #[test]
-fn the_tutorial_delivers_a_scheduled_encrypted_file_and_prints_what_it_shows() -> anyhow::Result<()> {
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+fn the_tutorial_reaches_the_banks_answer_in_ten_commands_and_prints_what_it_shows() -> anyhow::Result<()> {
+    let page = fs::read_to_string(repository().join("docs/tutorial.md"))?;
+    let mut until_the_answer = steps(&page);
+    assert!(until_the_answer.pop().unwrap().commands.contains("rm -rf"));
+    assert!(until_the_answer.last().unwrap().shown.contains("1,999 of 2,000 accepted"));
+    // Whatever continues a command is indented, or belongs to the bank's report.
+    let lines = until_the_answer.iter().flat_map(|step| step.commands.lines());
+    assert!(lines.filter(|line| line.starts_with(char::is_lowercase)).count() <= 10);
+
+    // A person reads while the file is built, and then answers at a terminal.
+    let approve = page.lines().find(|line| line.starts_with("waybill job approve")).unwrap();
+    let typed = format!(
+        "until waybill job explain first | grep -q 'job approve'; do sleep 0.2; done\necho y | script -qec \"{approve}\" /dev/null"
+    );
+    run(&page.replace(approve, &typed), "127.0.0.1:8470")
+}
+
+#[test]
+fn the_walkthrough_delivers_a_scheduled_encrypted_file_and_prints_what_it_shows() -> anyhow::Result<()> {
+    let page = fs::read_to_string(repository().join("docs/guides/partners/sftp-walkthrough.md"))?;
+    assert!(
+        steps(&page).iter().any(|step| step.commands.contains("--decrypt") && step.shown.contains("1002,Ben,240.00"))
+    );
+    run(&page, "127.0.0.1:2222")
+}
+
+/// A free port takes the place of `address`.
+fn run(page: &str, address: &str) -> anyhow::Result<()> {
+    let repository = repository();
     let home = tempfile::tempdir()?;
     // Under root, the private PostgreSQL runs as another account, which must be able to enter the folder.
     fs::set_permissions(home.path(), Permissions::from_mode(0o755))?;
-    let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
-    let page = fs::read_to_string(repository.join("docs/tutorial.md"))?
-        .replace("127.0.0.1:2222", &format!("127.0.0.1:{port}"))
+    let free = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+    let listen = if address.ends_with(":8470") { free.as_str() } else { "127.0.0.1:0" };
+    let page = page
+        .replace(address, &free)
         .replace("/tmp/waybill-tutorial", &home.path().join("tutorial").display().to_string());
-
-    let mut steps = steps(&page);
-    assert!(steps.remove(0).commands.contains("cargo install"), "only the installation is skipped");
-    assert!(steps.iter().any(|step| step.commands.contains("--decrypt") && step.shown.contains("1002,Ben,240.00")));
+    let steps = steps(&page);
     let commands: Vec<_> = steps.iter().map(|step| format!("{}\necho '{END_OF_STEP}'", step.commands)).collect();
 
     let programs = Path::new(env!("CARGO_BIN_EXE_waybill")).parent().unwrap();
@@ -43,6 +70,7 @@ fn the_tutorial_delivers_a_scheduled_encrypted_file_and_prints_what_it_shows() -
         .env_clear()
         .env("PATH", format!("{}:/usr/bin:/bin", programs.display()))
         .env("HOME", home.path())
+        .env("WAYBILL_HTTP_LISTEN", listen)
         .env("WAYBILL_PLUGIN_CACHE", repository.join("target/cache/waybill/compiled"))
         .stdin(Stdio::null())
         .stdout(output.try_clone()?)

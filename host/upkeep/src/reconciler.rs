@@ -323,7 +323,7 @@ impl Reconciler {
             // The alert comes before the look is finished, so that a crash in between repeats it rather than losing it.
             store::events::announce_contradiction(&self.pool, look.job, against).await?;
             metrics::counter!(waybill_telemetry::metric::CONTRADICTIONS).increment(1);
-            tracing::error!(job = %look.job, attempt = %look.attempt, against, "evidence contradicts the record; someone must review it (waybill job explain) and correct the record if it is wrong (waybill job correct)");
+            tracing::error!(job = %look.job, attempt = %look.attempt, against, "evidence contradicts the record; someone must review it (waybill job explain) and correct the record if it is wrong (waybill job settle)");
         }
         if against.is_none() && (inspection.attempt.status == Status::Failed || inspection.has_leftover_link()) {
             self.remove_leftover(look, inspection, &self.unique_run_name()).await;

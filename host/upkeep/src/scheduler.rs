@@ -40,7 +40,7 @@ impl Scheduler {
                         period_start,
                         period_end,
                         why,
-                        "a run got no job, and its period is open until a person uses `waybill schedule send-period` or `skip-period`"
+                        "a run got no job, and its period is open until a person uses `waybill job retry --destination NAME --schedule NAME` or gives it up"
                     );
                 }
                 Run::NotThisHosts => {

@@ -17,8 +17,13 @@ const LONGEST_FILE_LINES: usize = 500;
 fn lse_09_no_code_reads_the_hosts_clock() -> anyhow::Result<()> {
     let mut wrong = Vec::new();
     for source in sources::product()? {
-        // Signatures, the ends of keys and reports go by the host's time; no transition depends on it.
-        let exempt = ["host/telemetry", "host/plugin/src/destination/sealing.rs", "host/service/src/expiries.rs"];
+        // Signatures, the ends of keys, reports and a server's `Retry-After` go by the host's time; no transition depends on it.
+        let exempt = [
+            "host/telemetry",
+            "host/plugin/src/destination/sealing.rs",
+            "host/service/src/expiries.rs",
+            "host/remote/src/transport/asked_wait.rs",
+        ];
         if !exempt.iter().any(|path| source.path.starts_with(path)) && reads_clock(&source.syntax()?) {
             wrong.push(source.path.display().to_string());
         }

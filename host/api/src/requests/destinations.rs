@@ -143,7 +143,7 @@ impl Operation for ResumeDestination {
 
 fn jobs_tried(woken: Option<i64>) -> String {
     match woken {
-        None => "Still blocked; `waybill destination list` shows why.".to_owned(),
+        None => "Still blocked; `waybill partner list` shows why.".to_owned(),
         Some(0) => "No jobs are waiting.".to_owned(),
         Some(1) => "1 waiting job is tried now.".to_owned(),
         Some(several) => format!("{several} waiting jobs are tried now."),

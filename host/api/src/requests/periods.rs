@@ -94,7 +94,7 @@ impl Operation for SendPeriod {
         let runs = runs_without_job(&all, &self.schedule, self.start);
         if runs.is_empty() {
             return Err(not_open(
-                "No run of this schedule is without a job there; see `waybill schedule list`. The time after a schedule's removal is exported when the schedule is put back.",
+                "No run of this schedule is without a job there; see `waybill partner show`. The time after a schedule's removal is exported when the schedule is put back.",
             ));
         }
         if runs.len() > 1 && self.delivery_key.is_some() {
@@ -169,7 +169,7 @@ impl Operation for SkipPeriod {
         }
         if periods == 0 {
             return Err(not_open(
-                "The schedule has no open period there that could be skipped; see `waybill schedule list`.",
+                "The schedule has no open period there that could be skipped; see `waybill partner show`.",
             ));
         }
         let sentence = format!("The schedule will not export these rows. Periods closed without a job: {periods}.");

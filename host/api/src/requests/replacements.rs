@@ -18,6 +18,7 @@ use crate::route::Route;
 /// For a set, this replaces the first file that is missing, and the rest follows.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct ReplaceJob {
     /// The job's delivery key, its id, or the beginning of that.
     pub job: String,
@@ -34,6 +35,9 @@ pub struct ReplaceJob {
     /// delivery, or its `not_after` has passed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_if_unsent: bool,
+    /// Refuse, with `OutcomeUnknown`, while the outcome of the delivery is unknown.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_if_settled: bool,
     /// Build the file anew with today's data, although the first one is kept.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub build_anew: bool,
@@ -58,16 +62,16 @@ impl Operation for ReplaceJob {
         Route { status: 201, ..Route::post("job.replace", "/jobs/{job}/replacements", AccessRole::Replacer) };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let Self { job, reason, cannot_upload, overwrite_agreement, file_removed, only_if_unsent, build_anew } = self;
-        let job = context.job(&job).await?;
+        let job = context.job(&self.job).await?;
         let request = jobs::ReplaceRequest {
             by: context.by(),
-            reason,
-            cannot_upload,
-            overwrite_agreement,
-            file_removed,
-            only_if_unsent,
-            build_anew,
+            reason: self.reason,
+            cannot_upload: self.cannot_upload,
+            overwrite_agreement: self.overwrite_agreement,
+            file_removed: self.file_removed,
+            only_if_unsent: self.only_if_unsent,
+            only_if_settled: self.only_if_settled,
+            build_anew: self.build_anew,
         };
         let made = Box::pin(jobs::replace(&context.pool, job, request)).await?;
         let open_attempts = made.open_attempts.iter().map(|open| open.attempt).collect();
@@ -105,7 +109,7 @@ impl Operation for AdoptFile {
         let file = jobs::adopt(&context.pool, context.job(&self.job).await?, &context.by(), &self.reason.0).await?;
         let sentence = format!(
             "The file {} ({} bytes) is adopted: the next delivery overwrites it, unless it has changed by then. Nothing was \
-             sent. If this job's delivery is still needed, replace the job.",
+             sent. If this job's delivery is still needed, retry the job.",
             file.name, file.bytes
         );
         Ok(Done::new("Adopted", sentence, file))

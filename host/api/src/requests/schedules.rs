@@ -65,7 +65,7 @@ impl ScheduleSummary {
         let runs = if state.removed { 0 } else { runs.into() };
         let jobs_with_changed_query = outdated.iter().filter(|job| job.chain == Some(state.chain)).count();
         let changed_query = (jobs_with_changed_query > 0 && !state.removed).then_some(
-            "it has queued jobs that were created for another query; let them use the current one with `waybill schedule approve-query`",
+            "it has queued jobs that were created for another query; let them use the current one with `waybill partner resume NAME --new-query`",
         );
         let calendar_ends =
             schedule.calendar.as_ref().filter(|_| !state.removed).and_then(|calendar| calendar.warning(state.now));
@@ -122,7 +122,7 @@ pub(super) async fn schedules_around(context: &Context, destination: &str, name:
 fn no_such_schedule() -> OperationError {
     OperationError::not_found(
         "NoSuchSchedule",
-        Message::new("The destination has no such schedule; see `waybill schedule list`."),
+        Message::new("The destination has no such schedule; see `waybill partner show`."),
     )
 }
 

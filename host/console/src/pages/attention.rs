@@ -7,13 +7,12 @@ use uuid::Uuid;
 use waybill_api::requests::destinations::ResumeDestination;
 use waybill_api::requests::installation::AcknowledgeFindings;
 use waybill_api::requests::job_reads::{ExplainJob, ShowJob, TaggedJob};
-use waybill_api::requests::owed::DismissJobs;
 use waybill_operations::owed::attention::Attention;
 use waybill_operations::owed::inbox::{self, About, Item};
 use waybill_operations::{OperationError, row_words};
 use waybill_store::health::Concern;
 
-use super::job_actions::Actions;
+use super::job_actions::{Actions, dismiss};
 use crate::visit::{Result, Visit};
 use crate::widgets::days::state_badge;
 use crate::widgets::form::Form;
@@ -21,13 +20,6 @@ use crate::widgets::text::{number, prose, recent};
 
 /// The button of a job's row takes the job's whole explanation. So further rows are folded away, and only lead to their pages.
 const SHOWN_AT_FIRST: usize = 10;
-
-/// Gives up a missing file, or a delivery of which nothing can leave, blocks or is owed. It only has to close the problem.
-pub(super) fn dismiss(id: Uuid) -> Form {
-    Form::new::<DismissJobs>("Give up", json!({ "jobs": [id] }))
-        .means("Nothing is sent for this file, and it no longer needs a person.")
-        .reason()
-}
 
 /// Keeps only what is about one destination.
 pub(super) fn of_destination(mut needs: Attention, destination: Uuid) -> Attention {

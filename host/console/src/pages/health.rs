@@ -44,7 +44,7 @@ pub(super) fn findings(visit: &Visit<'_>, checks: &[Diagnosis]) -> Markup {
 
 fn acknowledge(check: &Diagnosis) -> Form {
     let times = [("4 hours", 4), ("a day", 24), ("a week", 7 * 24), ("30 days", 30 * 24), ("a year", 365 * 24)];
-    Form::new::<AcknowledgeFindings>("Acknowledge", json!({ "check": check.check }))
+    Form::new::<AcknowledgeFindings>("Snooze", json!({ "check": check.check }))
         .means("What this check finds now raises no alert and sends no message for a time. New findings still do.")
         .with(html! { label { "For" select name="expires_in_seconds" { @for (name, hours) in times { option value=(hours * 3600) selected[hours == 24] { (name) } } } } })
         .reason()

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use serde_json::json;
 use waybill_api::requests::fields::job_tag;
-use waybill_api::requests::{decisions, destinations, holds, job_changes, partners, replacements};
+use waybill_api::requests::{decisions, destinations, holds, job_changes, owed, partners, replacements};
 use waybill_operations::destinations::DestinationSummary;
 use waybill_operations::explain::{Consequence, OfferedStep, Story};
 use waybill_operations::jobs::JobSummary;
@@ -203,7 +203,7 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
         Action::Look(job) if is_held => Form::new::<partners::SearchDestination>("Look at the partner", json!({ "job": job.id, "destination": shown.destination })),
         Action::Look(job) => Form::new::<job_changes::RequestLook>("Look at the partner", json!({ "job": job.id })),
         Action::Cancel(job) => Form::new::<job_changes::CancelJob>(match shown.status.as_str() { "Queued" => "Cancel the job", "Running" => "Request cancellation", _ => "Cancel the delivery" }, json!({ "job": job.id })).reason(),
-        Action::Dismiss(job) => super::attention::dismiss(job.id),
+        Action::Dismiss(job) => dismiss(job.id),
         Action::Approve { job, checksum: None, .. } => Form::new::<holds::ApproveJob>("Approve", json!({ "job": job.id })).reason(),
         Action::Approve { job, checksum: Some(ref checksum), by_second_person } => kept_files::approval(page.visit, shown, job.id, checksum, by_second_person),
         Action::ReleaseTurn(job) => Form::new::<holds::ReleaseTurn>(GIVE_UP, json!({ "job": job.id })).reason(),
@@ -246,4 +246,11 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
         Action::Show(_) | Action::Explain(_) | Action::Watch(_) | Action::Create { .. } | Action::ListJobs { .. } | Action::ListDestinations { .. }
         | Action::CheckServer { .. } | Action::AnswerQuestion { .. } | Action::AcceptLoss => return None,
     })
+}
+
+/// Gives up a missing file, or a delivery of which nothing can leave, blocks or is owed. It only has to close the problem.
+pub(super) fn dismiss(id: uuid::Uuid) -> Form {
+    Form::new::<owed::DismissJobs>(GIVE_UP, json!({ "jobs": [id] }))
+        .means("Nothing is sent for this file, and it no longer needs a person.")
+        .reason()
 }

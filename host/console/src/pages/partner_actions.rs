@@ -44,7 +44,7 @@ pub(super) fn main(
 }
 
 pub(super) fn pause(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
-    let form = Form::new::<PauseDestination>("Pause", known(profile))
+    let form = Form::new::<PauseDestination>("Disable", known(profile))
         .means("Its jobs wait in the queue until somebody resumes it. Jobs that have started go on.")
         .reason();
     html! { @if profile.summary.status != DISABLED { (form.button(visit)) } }

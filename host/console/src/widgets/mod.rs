@@ -24,8 +24,7 @@ pub fn card(title: &str, body: &Markup) -> Markup {
 pub fn badge(state: &str) -> Markup {
     let (tone, word) = match state {
         "ready" | "running" | "agrees" => ("good", state),
-        DISABLED => ("warn", "paused"),
-        "paused" => ("warn", status_word(state)),
+        DISABLED | "paused" => ("warn", status_word(state)),
         "needs attention" | "silent" | "contradicts" | "refused" => ("bad", state),
         _ => ("idle", state),
     };

@@ -36,7 +36,7 @@ pub async fn acknowledge(
         return Err(OperationError::not_found("NoSuchCheck", Message::new(text)));
     };
     if !diagnosis.can_be_acknowledged() {
-        let text = "These are files that a partner is owed. Deliver each, or dismiss it with `waybill job dismiss`.";
+        let text = "These are files that a partner is owed. Deliver each, or give it up with `waybill job give-up`.";
         return Err(OperationError::conflict("DismissInstead", Message::new(text)));
     }
     let all = diagnosis.findings.iter().chain(diagnosis.acknowledged.iter().map(|one| &one.finding));

@@ -12,11 +12,11 @@ pub(super) const CONCERNS: [(&str, &str); 7] = [
     ),
     (
         "rows_question",
-        "Jobs wait for the answer to one question. `waybill destination show DESTINATION` asks it, and `waybill row confirm DESTINATION --answer yes|no` answers it.",
+        "Jobs wait for the answer to one question. `waybill partner show DESTINATION` asks it, and `waybill partner resume DESTINATION --answer yes|no` answers it.",
     ),
     (
         "rows_missed",
-        "No run would take these rows. `waybill row owed DESTINATION` lists them. Decide with `waybill row balance DESTINATION --send` or `--write-off`.",
+        "No run would take these rows. `waybill row owed DESTINATION` lists them. Decide with `waybill partner balance DESTINATION --send` or `--write-off`.",
     ),
     (
         "rows_without_job",
@@ -30,7 +30,7 @@ pub(super) const CONCERNS: [(&str, &str); 7] = [
         "source_behind",
         "Newer rows cannot leave, and jobs for later periods wait. Mend the replication, or read from the primary. The finding ends with the next build.",
     ),
-    ("balance_failed", "Fix the cause, then run `waybill row balance DESTINATION`."),
+    ("balance_failed", "Fix the cause, then run `waybill partner balance DESTINATION`."),
 ];
 
 pub(super) fn notes(found: &[RowNote]) -> Vec<Diagnosis> {

@@ -35,7 +35,7 @@ impl SchedulesAndVersions {
             problem(
                 "open_periods",
                 self.open_periods(Cause::NoJob),
-                "No job for these rows is on record. Create their job with `waybill schedule send-period`, or use `waybill schedule skip-period` if the partner has them.",
+                "No job for these rows is on record. Create their job with `waybill job retry --destination NAME --schedule NAME`, or use `waybill job give-up --destination NAME --schedule NAME` if the partner has them.",
             ),
             problem(
                 "schedule_overdue",
@@ -45,7 +45,7 @@ impl SchedulesAndVersions {
             note(
                 "removed_schedules",
                 self.open_periods(Cause::Removed),
-                "Nothing exports this time. Put the schedule back, or close its period with `waybill schedule skip-period`.",
+                "Nothing exports this time. Put the schedule back, or close its period with `waybill job give-up --destination NAME --schedule NAME`.",
             ),
             problem(
                 "schedules_overlap",
@@ -67,7 +67,7 @@ impl SchedulesAndVersions {
             problem(
                 "query_changed",
                 self.outdated_jobs(),
-                "These scheduled jobs were created for another query than the one in force. Put that bundle back, or let them use the new query with `waybill schedule approve-query` or `waybill job approve`.",
+                "These scheduled jobs were created for another query than the one in force. Put that bundle back, or let them use the new query with `waybill partner resume NAME --new-query` or `waybill job approve`.",
             ),
             problem(
                 "hosts_disagree",

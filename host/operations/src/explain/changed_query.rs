@@ -33,7 +33,7 @@ impl ChangedQuery {
             " That query uses no period, so the file would not be limited to one."
         };
         let words = format!(
-            "If the current query is right for its period, approve it.{caution} `waybill schedule approve-query` does that for all waiting jobs of a schedule."
+            "If the current query is right for its period, approve it.{caution} `waybill partner resume NAME --new-query` does that for all waiting jobs of a schedule."
         );
         steps.retain(|step| !matches!(step.action, Some(Action::Watch(_) | Action::Approve { .. })));
         steps

@@ -346,9 +346,9 @@ mod tests {
         let original = job(Status::Failed, Some(FailureReason::NotDelivered), true, true);
         let failed = replacement(7, Status::Failed, Some(FailureReason::NotDelivered));
         let offered = commands(&failed, &[&failed, &original]);
-        let replace = format!("waybill job replace {} ", original.id);
+        let replace = format!("waybill job retry {} ", original.id);
         assert!(offered.iter().any(|command| command.starts_with(&replace)), "{offered:?}");
-        assert!(offered.iter().any(|command| command.starts_with("waybill job correct ")), "{offered:?}");
+        assert!(offered.iter().any(|command| command.starts_with("waybill job settle ")), "{offered:?}");
     }
 
     #[test]
@@ -360,12 +360,12 @@ mod tests {
         for job in [&failed, &original] {
             let offered = commands(job, &[&holder, &failed, &original]);
             assert!(offered.iter().any(|command| command.starts_with(&explain)), "{offered:?}");
-            for refused in ["waybill job replace", "waybill job correct"] {
+            for refused in ["waybill job retry", "waybill job resend", "waybill job settle"] {
                 assert!(!offered.iter().any(|command| command.starts_with(refused)), "{offered:?}");
             }
         }
         let delivered = job(Status::Completed, None, true, true);
         let offered = commands(&failed, &[&failed, &delivered]);
-        assert!(!offered.iter().any(|command| command.contains("job replace")), "{offered:?}");
+        assert!(!offered.iter().any(|command| command.contains("job retry")), "{offered:?}");
     }
 }

@@ -153,7 +153,7 @@ impl DeliveryReceipt {
                     .path()
                     .map_or_else(|| format!("as {}", bounded(&sent.file.name, NAME)), |path| format!("to {path}"));
                 let set =
-                    (files.len() > 1).then(|| format!("as {} files, the last one ", files.len())).unwrap_or_default();
+                    if files.len() > 1 { format!("as {} files, the last one ", files.len()) } else { String::new() };
                 format!(
                     "Delivered {}, {set}{place}{facts}.",
                     day_and_time(sent.at, &record.zone, record.conditions.now)

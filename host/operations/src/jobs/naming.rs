@@ -1,7 +1,7 @@
 //! Which job a person means: by its id, by the beginning of its id, by its delivery key, or by its file's name.
 //!
 //! For reading, a key names its latest job. For a change it must leave no doubt, so it counts only while it has one job and
-//! is not also the beginning of another job's id. A repeated `job replace KEY` therefore never replaces the replacement.
+//! is not also the beginning of another job's id. A repeated `job retry KEY` therefore never replaces the replacement.
 //!
 //! `within` has the destinations to which a token is limited. The jobs of other destinations then look like missing ones.
 

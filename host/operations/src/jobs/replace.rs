@@ -2,6 +2,7 @@
 
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
+use waybill_rules::job::status::Status;
 use waybill_rules::policy::Conditions;
 use waybill_store::{self as store, NewReplacement, OpenAttempt, Pool, ReplacementRefused, StoreError};
 
@@ -17,6 +18,7 @@ const HELD: &str = "The database was restored or failed over, so the replacement
                     if the partner does not have this key; see `waybill database show`.";
 
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct ReplaceRequest {
     pub by: String,
     pub reason: String,
@@ -28,6 +30,8 @@ pub struct ReplaceRequest {
     pub file_removed: bool,
     /// Refuse if there is anything for a person to weigh.
     pub only_if_unsent: bool,
+    /// Refuse while the outcome of a job of the key is unknown.
+    pub only_if_settled: bool,
     /// Build the file anew, although the first one is kept.
     pub build_anew: bool,
 }
@@ -57,6 +61,15 @@ pub async fn replace(pool: &Pool, job: JobRef, request: ReplaceRequest) -> Resul
     let family = explain::Family::read(pool, &job).await?;
     if let Some(answered) = explain::partly_accepted::job_in(&family) {
         return Err(explain::partly_accepted::refusal(answered, &family));
+    }
+    if request.only_if_settled
+        && let Some(unknown) = family.jobs().iter().find(|one| one.status == Status::OutcomeUnknown)
+    {
+        let text = "The partner may have this file, so nothing was created. Ask them, and settle the outcome first.";
+        return Err(OperationError::conflict(
+            "OutcomeUnknown",
+            Message::new(text).see(Action::Explain(unknown.into())),
+        ));
     }
     require_a_file(&mut conditions, request.build_anew)?;
     notes.extend(conditions.set.as_ref().zip(conditions.kept.as_ref()).map(|(set, kept)| {
@@ -229,7 +242,8 @@ async fn refusal(
             OperationError::conflict("ReasonMissing", said.text(" Add it with ").input(Input::Reason).text("."))
         }
         ReplacementRefused::IsReplacement { original: id } => {
-            let action = Action::Replace { job: JobRef { id: *id, ..original }, file_removed: false };
+            let action =
+                Action::Replace { job: JobRef { id: *id, ..original }, file_removed: false, is_unknown: false };
             OperationError::try_again("IsReplacement", said.text(" ").action(action))
         }
         ReplacementRefused::NotReplaceable { .. } => OperationError::conflict(

@@ -94,7 +94,7 @@ pub async fn resend(
         ResendOutcome::Outdated => (
             "Outdated",
             "A newer version of a row in this file has been sent, and an older one must not follow it. Nothing was created. \
-             To send the present versions of its rows, release them with `waybill row release`.",
+             To send the present versions of its rows, use `waybill row resend`.",
         ),
         ResendOutcome::ResendOpen => {
             ("ResendOpen", "An earlier resend of this file is not settled yet. Nothing was created.")

@@ -43,11 +43,11 @@ impl BalancedRows {
         let advice = [
             (
                 WhyOwed::Late,
-                "Send the older rows with `waybill row balance DESTINATION --send`, or write them off with `--write-off`.",
+                "Send the older rows with `waybill partner balance DESTINATION --send`, or write them off with `--write-off`.",
             ),
             (
                 WhyOwed::Unsure,
-                "Ask the partner about the rows that are not checked. Send those that they lack with `waybill row release`, then write the others off.",
+                "Ask the partner about the rows that are not checked. Send those that they lack with `waybill row resend`, then write the others off.",
             ),
         ];
         let mut lines = vec![self.counts_in_words()];

@@ -90,7 +90,9 @@ impl SkippedRows {
             sentences.push(format!("The parameters were {}.", pairs.join(", ")));
         }
         if self.awaits_confirmation {
-            sentences.push("The destination's jobs wait until you have run `waybill row confirm`.".to_owned());
+            sentences.push(
+                "The destination's jobs wait until you have run `waybill partner resume --rows-complete`.".to_owned(),
+            );
         }
         sentences.join(" ")
     }

@@ -59,7 +59,7 @@ pub fn in_words(report: &CheckReport, destination: &Destination, manifest: &Mani
         lines.push(match contradictions(&report.findings).count() {
             0 if refused > 0 || !not_asked.is_empty() => "The server does not contradict the contract.".to_owned(),
             0 => format!(
-                "Agrees: the server does not contradict the contract. If the destination is disabled, run: waybill partner enable {} --tenant {} --reason WHY --as YOU",
+                "Agrees: the server does not contradict the contract. If the destination is disabled, run: waybill partner resume {} --tenant {} --reason WHY --as YOU",
                 destination.id, destination.tenant
             ),
             count => format!(

@@ -193,7 +193,7 @@ impl WaitReason {
             Self::InOrder { ahead: JobAhead { job, delivery_key, status }, .. } => {
                 format!("It waits for the job before it, {job} (key {delivery_key}), which is {status}.")
             }
-            Self::SerialHeld => "The database was restored, so serial numbers wait until a person states the last one: `waybill destination serial --help`.".to_owned(),
+            Self::SerialHeld => "The database was restored, so serial numbers wait until a person states the last one: `waybill partner serial --help`.".to_owned(),
             Self::Unreachable { .. } => format!("The partner of the destination {name}, or the database of one of its queries, could not be reached recently."),
             Self::AskedToWait { .. } => format!("The server of {name} has asked us to wait. A `rate` for the destination can keep its jobs below that server's limit."),
             Self::Probing => format!("Another job is testing whether the destination {name} works again."),

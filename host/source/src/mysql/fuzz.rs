@@ -19,9 +19,10 @@ fn a_packet_is_refused_or_read_whole() -> anyhow::Result<()> {
     let column = (select(vec![0_u8, 1, 2, 3, 4, 5, 7, 8, 10, 11, 12, 16, 245, 253]), 0..4_u8, any::<u8>());
     fuzz(&(vec(byte, 0..60), vec(column, 1..4)), |(payload, columns)| {
         let packet = [&[u8::try_from(payload.len())?, 0, 0, 0], payload.as_slice()].concat();
-        match Wire::new(Box::new(std::io::Cursor::new(packet))).receive().now_or_never().unwrap() {
-            Ok(received) => prop_assert_eq!(received, &payload),
-            Err(_) => prop_assert_eq!(payload[0], 0xff),
+        if let Ok(received) = Wire::new(Box::new(std::io::Cursor::new(packet))).receive().now_or_never().unwrap() {
+            prop_assert_eq!(received, &payload);
+        } else {
+            prop_assert_eq!(payload[0], 0xff);
         }
         prop_assert!(Greeting::read(&payload).is_err() || payload[0] == 10);
         prop_assert!(Ending::read(&payload).is_err() || payload.len() >= 7);

@@ -1,13 +1,11 @@
-//! `waybill job cancel-many`: cancels exactly the jobs that were named or shown, and answers for each.
-
-use std::io::IsTerminal as _;
+//! `waybill job cancel` of several jobs: cancels exactly those that were named or shown, and answers for each.
 
 use waybill_api::requests::bulk::{CancelEffect, CancelJobs};
 use waybill_api::requests::fields::Words;
 use waybill_rules::job::status::Role;
 
 use super::list::listed;
-use crate::cli::arguments::{By, Tenant, TimeZone, UsageError, job_name, words};
+use crate::cli::arguments::{By, Tenant, TimeZone, job_name, words};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
@@ -15,33 +13,32 @@ use crate::cli::output::{Ended, Output};
 pub(in crate::cli) struct CancelMany {
     /// The jobs, each by its delivery key or its id; at most 500.
     #[arg(value_name = "JOB", required_unless_present = "search", conflicts_with = "search", value_parser = job_name)]
-    jobs: Vec<String>,
+    pub jobs: Vec<String>,
     /// Show the open jobs that match, as in `job list --search`, and ask before canceling them.
     #[arg(long)]
-    search: Option<String>,
+    pub search: Option<String>,
     #[command(flatten)]
-    time_zone: TimeZone,
+    pub time_zone: TimeZone,
     /// Cancel what the search finds without asking.
     #[arg(long, requires = "search")]
-    yes: bool,
+    pub yes: bool,
     /// Only list the jobs.
     #[arg(long)]
-    dry_run: bool,
+    pub dry_run: bool,
     /// The reason, for the record.
     #[arg(long, value_name = "WORDS", value_parser = words)]
-    reason: String,
+    pub reason: String,
     #[command(flatten)]
-    tenant: Tenant,
+    pub tenant: Tenant,
     #[command(flatten)]
-    by: By,
+    pub by: By,
 }
 
 impl CancelMany {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let must_ask = self.search.is_some() && !self.yes && !self.dry_run;
-        if must_ask && (output.is_json() || !std::io::stdin().is_terminal()) {
-            let advice = "there is no terminal to confirm at; list the jobs with --dry-run and name them, or add --yes";
-            return Err(UsageError(advice.to_owned()).into());
+        if must_ask {
+            output.require_terminal()?;
         }
         let session = backend.open(Role::Api, &self.tenant, Some(&self.by)).await?;
         let request = |previewed, dry_run| CancelJobs {
@@ -64,10 +61,7 @@ impl CancelMany {
             if self.dry_run || jobs.is_empty() {
                 return output.done(&preview, "");
             }
-            output.say(&format!("{} Cancel these jobs? [y/N]", preview.sentence))?;
-            let mut answer = String::new();
-            std::io::stdin().read_line(&mut answer)?;
-            if !["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
+            if !output.confirms(&format!("{} Cancel these jobs?", preview.sentence))? {
                 output.say("Nothing was canceled.")?;
                 return Ok(Ended::Refused);
             }

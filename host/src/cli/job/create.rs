@@ -1,13 +1,12 @@
 //! `waybill job create`: a new job for one export.
 
 use waybill_api::requests::job_changes;
-use waybill_operations::Action;
-use waybill_operations::command_line::command;
 use waybill_rules::job::delivery_key::check_delivery_key;
 use waybill_rules::job::status::Role;
 use waybill_store::Timestamp;
 
-use crate::cli::arguments::{By, Tenant, duration, pair, timestamp};
+use super::Waiting;
+use crate::cli::arguments::{By, Tenant, pair, timestamp};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
@@ -43,12 +42,8 @@ pub(in crate::cli) struct Create {
     /// Jobs with a higher priority start first.
     #[arg(long, default_value_t = 0, allow_negative_numbers = true)]
     priority: i16,
-    /// Wait for the job and its replacements, and succeed only if the file was delivered. It ends early if a person is needed.
-    #[arg(long)]
-    wait: bool,
-    /// Stop waiting after this time, such as 10min. The job goes on.
-    #[arg(long, value_name = "TIME", requires = "wait", value_parser = duration)]
-    timeout: Option<std::time::Duration>,
+    #[command(flatten)]
+    waiting: Waiting,
     #[command(flatten)]
     by: By,
 }
@@ -93,12 +88,7 @@ impl Create {
         };
         warn_of_past_start(not_before, output);
         let text = format!("created job {} with the delivery key {}", created.job.id, created.delivery_key);
-        if self.wait {
-            output.follow(&created, || text)?;
-            return super::watch::until_delivered(&session, created.job.id.to_string(), self.timeout, output).await;
-        }
-        output.answer(&created, || format!("{text}\nfollow it with: {}", command(&Action::Watch(created.job))))?;
-        Ok(Ended::Done)
+        self.waiting.after(&session, output, &created, text, &[created.job.id]).await
     }
 }
 

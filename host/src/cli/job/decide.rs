@@ -1,5 +1,4 @@
-//! What `job reconcile` and `job correct` share: before a person's decision is written, they see the record and what the
-//! decision means.
+//! Before a person's decision about an outcome is written, they see the record and what the decision means.
 
 use uuid::Uuid;
 use waybill_api::Operation;

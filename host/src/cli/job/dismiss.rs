@@ -1,14 +1,12 @@
-//! `waybill job dismiss`: says that nobody needs to act on files that were not delivered.
-
-use std::io::IsTerminal as _;
+//! Says that nobody needs to act on a file. `job give-up` does so where nothing else is left to do, and so does the older `job dismiss`.
 
 use waybill_api::requests::fields::Words;
 use waybill_api::requests::owed::DismissJobs;
 use waybill_operations::owed::dismiss::OneDismissal;
 use waybill_rules::job::status::Role;
 
-use crate::cli::arguments::{By, Tenant, UsageError, job_name, words};
-use crate::cli::backend::Backend;
+use crate::cli::arguments::{By, Tenant, job_name, words};
+use crate::cli::backend::{Backend, Session};
 use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
@@ -37,10 +35,8 @@ pub(in crate::cli) struct Dismiss {
 impl Dismiss {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let must_ask = self.destination.is_some() && !self.yes && !self.dry_run;
-        if must_ask && (output.is_json() || !std::io::stdin().is_terminal()) {
-            let advice =
-                "there is no terminal to confirm at; list the files with --dry-run and name them, or add --yes";
-            return Err(UsageError(advice.to_owned()).into());
+        if must_ask {
+            output.require_terminal()?;
         }
         let session = backend.open(Role::Api, &self.tenant, Some(&self.by)).await?;
         let request =
@@ -57,10 +53,7 @@ impl Dismiss {
             if self.dry_run || preview.about.answers.is_empty() {
                 return output.done(&preview, "");
             }
-            output.say(&format!("{} Dismiss them? [y/N]", preview.sentence))?;
-            let mut answer = String::new();
-            std::io::stdin().read_line(&mut answer)?;
-            if !["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
+            if !output.confirms(&format!("{} Dismiss them?", preview.sentence))? {
                 output.say("Nothing was dismissed.")?;
                 return Ok(Ended::Refused);
             }
@@ -70,12 +63,26 @@ impl Dismiss {
         let answers = &done.about.answers;
         list(answers)?;
         output.answer(&done, || done.sentence.clone())?;
-        Ok(if answers.iter().all(OneDismissal::is_done) {
-            Ended::Done
-        } else if answers.iter().all(|one| one.is_done() || one.outcome == "NotFound") {
-            Ended::NotFound
-        } else {
-            Ended::Refused
-        })
+        Ok(ended(answers))
+    }
+}
+
+/// Dismisses one job, or one expected file by its id.
+pub(super) async fn one(session: &Session, job: String, reason: String, output: Output) -> anyhow::Result<Ended> {
+    let request = DismissJobs { jobs: vec![job], destination: None, reason: Words(reason), dry_run: false };
+    let answers = session.call(request).await?.about.answers;
+    for one in &answers {
+        output.outcome(&one.outcome, &one.sentence, serde_json::json!({ "job": one.job }))?;
+    }
+    Ok(ended(&answers))
+}
+
+fn ended(answers: &[OneDismissal]) -> Ended {
+    if answers.iter().all(OneDismissal::is_done) {
+        Ended::Done
+    } else if answers.iter().all(|one| one.is_done() || one.outcome == "NotFound") {
+        Ended::NotFound
+    } else {
+        Ended::Refused
     }
 }

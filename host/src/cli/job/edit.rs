@@ -14,7 +14,7 @@ use crate::cli::output::{Ended, Output};
 pub(in crate::cli) struct Edit {
     #[command(flatten)]
     pub target: OneJob,
-    /// The version you are editing, as `waybill job show` prints it.
+    /// The version you are editing, as `waybill job explain --full` prints it.
     #[arg(long, value_name = "N")]
     version: i32,
     /// The new destination: its name or id. Not possible for a replacement.

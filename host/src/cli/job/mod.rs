@@ -3,9 +3,9 @@
 //! Each command has a file. It turns its arguments into a request for `waybill_api`, and prints the answer.
 
 mod answers;
+mod approve;
 mod cancel;
 mod cancel_many;
-mod correct;
 mod create;
 mod decide;
 mod dismiss;
@@ -16,12 +16,18 @@ mod give_up;
 mod kept;
 mod list;
 mod look;
-mod reconcile;
+mod offers;
 mod replace;
 mod replace_unsent;
 mod resend;
+mod retry;
+mod settle;
 mod show;
+mod superseded;
+mod waiting;
 mod watch;
+
+pub(super) use waiting::Waiting;
 
 use crate::cli::arguments::OneJob;
 use crate::cli::backend::Backend;
@@ -45,14 +51,102 @@ timed out. A job that is still open goes on in both cases, so do not create it a
 waybill job list --key PO-4711\n  waybill job list --search 'partner:acme on:tuesday' --time-zone Europe/Berlin\n\n\
 Exit code 0: listed, even if there are none; 3: no such destination.")]
     List(list::List),
-    /// Show a job's current state and terms.
-    #[command(after_help = "Example:\n  waybill job show PO-4711\n\n\
-Exit code 0: shown; 3: no such job.")]
-    Show(OneJob),
     /// Say what has become of a job, and what to do next.
     #[command(after_help = "Example:\n  waybill job explain PO-4711\n\n\
 Exit code 0: explained; 3: no such job.")]
     Explain(show::Explain),
+    /// Follow a job until the outcome of its delivery is settled.
+    ///
+    /// Prints each event as it happens, and goes on with a replacement, also one that a standing order is about to create.
+    /// If the outcome is unknown, it continues until evidence settles it, or until only a person can,
+    /// because the partner refused the file.
+    #[command(after_help = "Example:\n  waybill job watch PO-4711\n\n\
+With --json, each event is one line, and the last line has the job's status.\n\
+Exit code 0: settled; 3: no such job; 4: only a person can settle it; 5: interrupted or timed out before that.")]
+    Watch(watch::Watch),
+    /// Approve a kept file, an unusually small export, or the changed query of a scheduled job.
+    ///
+    /// Of a kept file, exactly the approved bytes leave. With `approval = true`, that takes a second person: somebody who has
+    /// not created or edited the job, has the role approver, and uses their own token (`waybill login`).
+    #[command(
+        after_help = "Example:\n  waybill job approve PO-4711 --reason 'no orders on a holiday' --as ada@example.com\n  \
+waybill job approve PAY-0612 --checksum SHA256 --reason 'the totals agree'\n\n\
+Exit code 0: approved; 3: no such job; 4: refused, with the reason."
+    )]
+    Approve(approve::Approve),
+    /// Send what has not arrived: a file that failed, or the rows that the partner has refused.
+    ///
+    /// A failed file gets a replacement, which is a job with the same delivery key. It sends the kept file, if there is one, and
+    /// otherwise builds the file anew with today's data. It overwrites nothing without an agreement. Of a set, the first missing
+    /// file is sent, and the rest follows. Refused rows go into the next file, so correct their data first.
+    ///
+    /// A file whose outcome is unknown is refused. Ask the partner, and use `job settle`.
+    #[command(
+        after_help = "Example:\n  waybill job retry PO-4711 --reason 'their disk was full' --as ada@example.com --wait\n  \
+waybill job retry --destination acme --reason 'their disk was full' --as ada@example.com\n\n\
+Exit code 0: done (or delivered, with --wait); 3: no such job; 4: refused, with the reason; 5: result unknown, check before \
+you try again."
+    )]
+    Retry(Box<retry::Retry>),
+    /// Send once more what has arrived, for example because the partner has deleted it.
+    ///
+    /// This is a new delivery. The first one stays Completed, and no new serial number is used. It overwrites nothing, so it
+    /// fails if the partner still has a file of that name. It needs `keep_files` in the destination's rules.
+    ///
+    /// With --anyway, it also replaces a job whose outcome is unknown. Do that only if a second copy does no harm.
+    #[command(
+        after_help = "Example:\n  waybill job resend PO-4711 --reason 'they deleted it unread' --as ada@example.com --wait\n\n\
+Exit code 0: created (or delivered, with --wait); 3: no such job or file; 4: refused, with the reason; 5: result unknown, \
+check before you try again."
+    )]
+    Resend(resend::Resend),
+    /// State whether a file has arrived, after you have asked the partner. This is final.
+    ///
+    /// It settles an unknown outcome, or closes a job that is held back after a restore. With --anyway, it overturns an
+    /// outcome that turned out to be wrong. It changes only the record, and sends nothing.
+    #[command(
+        after_help = "Example:\n  waybill job settle PO-4711 --outcome delivered --reason 'their import log names the file' \
+--evidence 'ticket 4711' --as ada@example.com\n\n\
+Exit code 0: recorded (or shown, with --dry-run); 3: no such job; 4: refused, with the reason; 5: result unknown, check \
+before you try again."
+    )]
+    Settle(settle::Settle),
+    /// Give a delivery up, so that nothing of it leaves or blocks, and say whether its rows are still owed.
+    ///
+    /// It cancels what is open, closes the problem and lets later jobs pass. An approver refuses a file with it.
+    #[command(
+        after_help = "Example:\n  waybill job give-up PAY-0612 --rows written-off --reason 'paid by hand' --as ada@example.com\n  \
+waybill job give-up PAY-0612 --rows held --reason 'wrong amounts' --dry-run\n\n\
+Exit code 0: given up; 3: no such job; 4: it may have arrived, or --rows is needed; 5: it has not stopped yet, try again."
+    )]
+    GiveUp(give_up::GiveUp),
+    /// Cancel jobs that have not left, if that is still possible; the answer says what happened.
+    ///
+    /// No standing order replaces the delivery afterwards, even if it is too late or the job has already failed. Its rows stay
+    /// owed. `job give-up` also decides about them, and lets later jobs pass.
+    #[command(after_help = "Example:\n  waybill job cancel PO-4711 --as ada@example.com --reason 'wrong region'\n  \
+waybill job cancel --search 'partner:acme since:today' --reason 'wrong prices' --as ada@example.com\n\n\
+Exit code 0: canceled, or asked to stop; 3: no such job; 4: too late, or it had already ended; 5: result unknown, repeat \
+with the same --request-id. For several jobs, 0 means that none of them is sent.")]
+    Cancel(cancel::Cancel),
+    /// Change the destination, scope or start time of a queued job.
+    ///
+    /// Anything you do not specify stays the same. If someone else edited the job after you read it, or a worker claimed it,
+    /// nothing is changed.
+    #[command(
+        disable_version_flag = true,
+        after_help = "Example:\n  waybill job edit PO-4711 --version 1 --scope region=apac --no-not-before --as ada@example.com\n\n\
+Exit code 0: changed; 3: no such job; 4: not changed, with the reason; 5: result unknown, check before you try again."
+    )]
+    Edit(edit::Edit),
+    /// Have a host check the partner's server for a job now, and show what it found.
+    ///
+    /// Use this when the partner says that they do not have the file, when they have removed one that was in the way, or when they
+    /// have answered. The check is made by a running host that serves the destination. It can be repeated, and sends nothing.
+    #[command(after_help = "Example:\n  waybill job look PO-4711 --as ada@example.com\n\n\
+Exit code 0: checked (or asked for, with --wait 0); 3: no such job; 4: nothing to look for, with the reason; 5: no host has \
+finished the check yet, or one is under way.")]
+    Look(look::Look),
     /// Print the receipt of a delivered file: when it went where, and what proves that.
     #[command(after_help = "Example:\n  waybill job receipt PO-4711\n\n\
 Exit code 0: printed; 3: no such job; 4: no delivery is recorded.")]
@@ -63,13 +157,6 @@ Exit code 0: printed; 3: no such job; 4: no delivery is recorded.")]
     #[command(after_help = "Example:\n  waybill job answers PAY-0612 --as ada@example.com\n\n\
 Exit code 0: listed, even if there are none; 3: no such job.")]
     Answers(answers::Answers),
-    /// Print all that is recorded about a job, with its evidence, as JSON.
-    #[command(after_help = "Example:\n  waybill job history PO-4711 > history.json")]
-    History(OneJob),
-    /// List a job's kept file, or all files of its set, with their checksums.
-    #[command(after_help = "Example:\n  waybill job files PO-4711\n\n\
-Exit code 0: listed, even if nothing is kept; 3: no such job.")]
-    Files(OneJob),
     /// Show the first lines of a job's kept file, or of the files of its set.
     ///
     /// It needs the role downloader, and is recorded in the audit.
@@ -91,142 +178,52 @@ Exit code 0: saved; 2: the output exists; 3: no such job or file; 4: nothing is 
 Exit code 0: removed; 3: no such job; 4: nothing is kept, or it may still be needed."
     )]
     RemoveFile(super::holds::WaitingJob),
-    /// Follow a job until the outcome of its delivery is settled.
-    ///
-    /// Prints each event as it happens, and goes on with a replacement, also one that a standing order is about to create.
-    /// If the outcome is unknown, it continues until evidence settles it, or until only a person can,
-    /// because the partner refused the file.
-    #[command(after_help = "Example:\n  waybill job watch PO-4711\n\n\
-With --json, each event is one line, and the last line has the job's status.\n\
-Exit code 0: settled; 3: no such job; 4: only a person can settle it; 5: interrupted or timed out before that.")]
-    Watch(watch::Watch),
-    /// Have a host check the partner's server for a job now, and show what it found.
-    ///
-    /// Use this when the partner says that they do not have the file, when they have removed one that was in the way, or when they
-    /// have answered. The check is made by a running host that serves the destination. It can be repeated, and sends nothing.
-    #[command(after_help = "Example:\n  waybill job look PO-4711 --as ada@example.com\n\n\
-Exit code 0: checked (or asked for, with --wait 0); 3: no such job; 4: nothing to look for, with the reason; 5: no host has \
-finished the check yet, or one is under way.")]
-    Look(look::Look),
-    /// Change the destination, scope or start time of a queued job.
-    ///
-    /// Anything you do not specify stays the same. If someone else edited the job after you read it, or a worker claimed it,
-    /// nothing is changed.
-    #[command(
-        disable_version_flag = true,
-        after_help = "Example:\n  waybill job edit PO-4711 --version 1 --scope region=apac --no-not-before --as ada@example.com\n\n\
-Exit code 0: changed; 3: no such job; 4: not changed, with the reason; 5: result unknown, check before you try again."
-    )]
-    Edit(edit::Edit),
-    /// Cancel a job if that is still possible; the answer says what happened.
-    ///
-    /// No standing order replaces the delivery afterwards, even if it is too late or the job has already failed.
-    #[command(after_help = "Example:\n  waybill job cancel PO-4711 --as ada@example.com --reason 'wrong region'\n\n\
-Exit code 0: canceled, or asked to stop; 3: no such job; 4: too late, or it had already ended; 5: result unknown, repeat \
-with the same --request-id.")]
-    Cancel(cancel::Cancel),
-    /// Cancel several jobs: those that you name, or those that a search shows you. Each gets its own answer.
-    #[command(
-        after_help = "Example:\n  waybill job cancel-many --search 'partner:acme since:today' --reason 'wrong prices' --as ada@example.com\n  \
-waybill job cancel-many PO-4711 PO-4712 --reason 'wrong prices' --as ada@example.com\n\n\
-Exit code 0: none of them is sent; 4: at least one may be sent or was not found, or you did not confirm; 5: at least one has no result, \
-repeat the command."
-    )]
-    CancelMany(cancel_many::CancelMany),
-    /// Say that nobody needs to act on files that failed, were rejected or refused, or are overdue.
-    ///
-    /// Such a file needs a person until it is delivered or dismissed. Dismissing sends nothing and cancels nothing, and the job
-    /// can still be replaced afterwards.
-    #[command(
-        after_help = "Examples:\n  waybill job dismiss PO-4711 --reason 'the order was withdrawn' --as ada@example.com\n  \
-waybill job dismiss --destination acme --reason 'test runs' --as ada@example.com\n\n\
-Exit code 0: none of them needs a person any more; 3: no such job; 4: one cannot be dismissed, such as an unknown outcome."
-    )]
-    Dismiss(dismiss::Dismiss),
-    /// Give a delivery up, so that nothing of it leaves or blocks, and say whether its rows are still owed.
-    ///
-    /// It cancels what is open, closes the problem and lets later jobs pass. An approver refuses a file with it.
-    #[command(
-        after_help = "Examples:\n  waybill job give-up PAY-0612 --rows written-off --reason 'paid by hand' --as ada@example.com\n  \
-waybill job give-up PAY-0612 --rows held --reason 'wrong amounts' --dry-run\n\n\
-Exit code 0: given up; 3: no such job; 4: it may have arrived, or --rows is needed; 5: it has not stopped yet, try again."
-    )]
-    GiveUp(give_up::GiveUp),
-    /// Approve a kept file, an unusually small export, or the changed query of a scheduled job.
-    ///
-    /// Of a kept file, exactly the approved bytes leave. With `approval = true`, that takes a second person: somebody who has
-    /// not created or edited the job, has the role approver, and uses their own token (`waybill login`).
-    #[command(
-        after_help = "Example:\n  waybill job approve PO-4711 --reason 'no orders on a holiday' --as ada@example.com\n  \
-waybill job approve PAY-0612 --checksum SHA256 --reason 'the totals agree'\n\n\
-Exit code 0: approved; 3: no such job; 4: refused, with the reason."
-    )]
-    Approve(super::holds::Approve),
-    /// Let later jobs of an ordered destination pass a failed one, which can then no longer be replaced.
-    #[command(
-        after_help = "Example:\n  waybill job release PO-4711 --reason 'the partner does not wait for it' --as ada@example.com\n\nIts serial number goes to the next job, unless a file with it may have arrived.\nExit code 0: released; 3: no such job; 4: it holds nothing up, or its rows need `job give-up`."
-    )]
-    Release(super::holds::WaitingJob),
-    /// Deliver a job's file again, with a replacement job.
-    ///
-    /// Use this for a job that is `OutcomeUnknown`, or Failed with `BuildFailed`, `AttemptsExhausted` or `NotDelivered`, after
-    /// trying to settle its outcome, and only if a second copy does no harm at the partner. The replacement has the same
-    /// delivery key, scope and destination. It checks the partner's server before it sends, and never overwrites a file without
-    /// an agreement. If the job is itself a replacement, its original is replaced. Once a key has a replacement, name the job by
-    /// its id.
-    ///
-    /// It sends the kept file, if there is one. Otherwise the file is built anew with today's data, and may differ from the
-    /// first. For a set, this replaces the first file that is missing, and the rest follows from the stored files.
-    #[command(
-        after_help = "Example:\n  waybill job replace PO-4711 --reason 'their disk was full' --as ada@example.com\n\n\
-Exit code 0: created; 3: no such job; 4: refused, with the reason; 5: result unknown, or the original changed in the \
-meantime: check, then try again."
-    )]
-    Replace(replace::Replace),
-    /// Send the kept bytes of a delivered file once more, for example because the partner has deleted it.
-    ///
-    /// This is a new delivery. The first one stays Completed, and no new serial number is used. It overwrites nothing, so it
-    /// fails if the partner still has a file of that name. It needs `keep_files` in the destination's rules.
-    #[command(
-        after_help = "Example:\n  waybill job resend PO-4711 --reason 'they deleted it unread' --as ada@example.com --wait\n\n\
-Exit code 0: created (or delivered, with --wait); 3: no such job or file; 4: refused, with the reason; 5: result unknown, \
-check before you try again."
-    )]
-    Resend(resend::Resend),
     /// Adopt the file that a job found under its reused name, so that the next delivery overwrites it.
     ///
     /// Use this for a job that failed as `FinalNameOccupied` after a restore, or after moving from another tool. It needs
     /// `overwrites_last` in the contract, covers only the very file that the job saw, and sends nothing. Jobs that failed on
-    /// that file can then be replaced.
+    /// that file can then be retried.
     #[command(
         after_help = "Example:\n  waybill job adopt PO-4711 --reason 'the last file of our old tool' --as ada@example.com\n\n\
 Exit code 0: adopted; 3: no such job; 4: refused, with the reason."
     )]
     Adopt(super::holds::WaitingJob),
+    /// Show a job's current state and terms.
+    #[command(hide = true, after_help = "`waybill job explain` has superseded this command, which keeps working.")]
+    Show(OneJob),
+    /// Print all that is recorded about a job, with its evidence, as JSON.
+    #[command(
+        hide = true,
+        after_help = "`waybill job explain --history` has superseded this command, which keeps working."
+    )]
+    History(OneJob),
+    /// List a job's kept file, or all files of its set, with their checksums.
+    #[command(hide = true, after_help = "`waybill job preview` has superseded this command, which keeps working.")]
+    Files(OneJob),
+    /// Cancel several jobs: those that you name, or those that a search shows you. Each gets its own answer.
+    #[command(hide = true, after_help = "`waybill job cancel` has superseded this command, which keeps working.")]
+    CancelMany(cancel_many::CancelMany),
+    /// Say that nobody needs to act on files that failed, were rejected or refused, or are overdue.
+    #[command(hide = true, after_help = "`waybill job give-up` has superseded this command, which keeps working.")]
+    Dismiss(dismiss::Dismiss),
+    /// Let later jobs of an ordered destination pass a failed one, which can then no longer be replaced.
+    #[command(hide = true, after_help = "`waybill job give-up` has superseded this command, which keeps working.")]
+    Release(super::holds::WaitingJob),
+    /// Deliver a job's file again, with a replacement job.
+    #[command(hide = true, after_help = "`waybill job retry` has superseded this command, which keeps working.")]
+    Replace(replace::Replace),
     /// Replace all failed jobs of a destination of which nothing can have reached the partner.
     #[command(
-        after_help = "Example:\n  waybill job replace-unsent --destination acme --reason 'their disk was full' --as ada@example.com\n\n\
-Exit code 0: replaced, even if there were none; 3: no such destination; 5: result unknown, repeat it."
+        hide = true,
+        after_help = "`waybill job retry --destination` has superseded this command, which keeps working."
     )]
     ReplaceUnsent(replace_unsent::ReplaceUnsent),
     /// Settle an unknown outcome, or close a job that is held back as delivered, after asking the partner. This is final.
-    #[command(
-        after_help = "Example:\n  waybill job reconcile PO-4711 --outcome completed --reason 'their import log names the file' \
---evidence 'ticket 4711' --as ada@example.com\n\n\
-Exit code 0: recorded (or shown, with --dry-run); 3: no such job; 4: refused, with the reason; 5: result unknown, check \
-before you try again."
-    )]
-    Reconcile(reconcile::Reconcile),
+    #[command(hide = true, after_help = "`waybill job settle` has superseded this command, which keeps working.")]
+    Reconcile(superseded::Reconcile),
     /// Correct a recorded outcome that turned out to be wrong. This is possible only once.
-    ///
-    /// It changes only the record: no file is moved, and no work is started.
-    #[command(
-        after_help = "Example:\n  waybill job correct PO-4711 --from failed --to completed --reason 'found in their archive' \
---evidence 'ticket 4711' --as ada@example.com\n\n\
-Exit code 0: recorded (or shown, with --dry-run); 3: no such job; 4: refused, with the reason; 5: result unknown, check \
-before you try again."
-    )]
-    Correct(correct::Correct),
+    #[command(hide = true, after_help = "`waybill job settle` has superseded this command, which keeps working.")]
+    Correct(superseded::Correct),
 }
 
 impl JobCommand {
@@ -241,6 +238,8 @@ impl JobCommand {
             Self::Dismiss(command) => Box::pin(command.run(backend, output)).await,
             Self::GiveUp(command) => Box::pin(command.run(backend, output)).await,
             Self::Replace(command) => Box::pin(command.run(backend, output)).await,
+            Self::Retry(command) => Box::pin(command.run(backend, output)).await,
+            Self::Settle(command) => Box::pin(command.run(backend, output)).await,
             Self::Resend(command) => Box::pin(command.run(backend, output)).await,
             Self::ReplaceUnsent(command) => Box::pin(command.run(backend, output)).await,
             Self::Reconcile(command) => Box::pin(command.run(backend, output)).await,
@@ -250,7 +249,7 @@ impl JobCommand {
             Self::Preview(command) => Box::pin(command.run(backend, output)).await,
             Self::Download(command) => Box::pin(command.run(backend, output)).await,
             Self::RemoveFile(command) => Box::pin(command.remove_file(backend, output)).await,
-            Self::Approve(command) => command.run(backend, output).await,
+            Self::Approve(command) => Box::pin(command.run(backend, output)).await,
             Self::Release(command) => command.release(backend, output).await,
             Self::Adopt(command) => command.adopt(backend, output).await,
             Self::Show(target) => show::show(backend, target, output).await,

@@ -1,22 +1,16 @@
-//! `waybill job replace`: a named person's decision to deliver a key again.
+//! The replacement of a job, which `job retry`, `job resend --anyway` and the older `job replace` ask for.
 
-use waybill_api::requests::replacements;
-use waybill_operations::command_line::command;
-use waybill_operations::{Action, JobRef};
+use waybill_api::requests::replacements::ReplaceJob;
 use waybill_rules::job::status::Role;
 
-use crate::cli::arguments::{By, OneJob, duration, own};
-use crate::cli::backend::Backend;
+use super::Waiting;
+use crate::cli::arguments::{By, OneJob, own};
+use crate::cli::backend::{Backend, Session};
 use crate::cli::output::{Ended, Output};
 
-#[derive(Debug, clap::Args)]
-#[expect(clippy::struct_excessive_bools, reason = "independent options")]
-pub(in crate::cli) struct Replace {
-    #[command(flatten)]
-    pub target: OneJob,
-    /// The reason, for the record; also why a second copy does no harm at the partner.
-    #[arg(long, value_name = "WORDS", value_parser = own)]
-    reason: String,
+/// What a person may have to state before a file that did not arrive, or may not have, is sent again.
+#[derive(Debug, Default, PartialEq, Eq, clap::Args)]
+pub(super) struct Statements {
     /// Your statement that earlier attempts can no longer upload their file, and why. Required if one still might.
     #[arg(long, value_name = "WORDS")]
     cannot_upload: Option<String>,
@@ -32,12 +26,36 @@ pub(in crate::cli) struct Replace {
     /// Build the file anew with today's data, although the first one is kept.
     #[arg(long)]
     build_anew: bool,
-    /// Wait until the file is delivered, or until a person is needed.
-    #[arg(long)]
-    wait: bool,
-    /// Stop waiting after this time, such as 10min.
-    #[arg(long, value_name = "TIME", value_parser = duration, requires = "wait")]
-    timeout: Option<std::time::Duration>,
+}
+
+impl Statements {
+    pub fn request(self, job: String, reason: String) -> ReplaceJob {
+        let Self { cannot_upload, overwrite_agreement, file_removed, only_if_unsent, build_anew } = self;
+        let only_if_settled = false;
+        ReplaceJob {
+            job,
+            reason,
+            cannot_upload,
+            overwrite_agreement,
+            file_removed,
+            only_if_unsent,
+            only_if_settled,
+            build_anew,
+        }
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Replace {
+    #[command(flatten)]
+    target: OneJob,
+    /// The reason, for the record; also why a second copy does no harm at the partner.
+    #[arg(long, value_name = "WORDS", value_parser = own)]
+    reason: String,
+    #[command(flatten)]
+    statements: Statements,
+    #[command(flatten)]
+    waiting: Waiting,
     #[command(flatten)]
     by: By,
 }
@@ -45,35 +63,20 @@ pub(in crate::cli) struct Replace {
 impl Replace {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let session = backend.open(Role::Api, &self.target.tenant, Some(&self.by)).await?;
-        let Self {
-            target, reason, cannot_upload, overwrite_agreement, file_removed, only_if_unsent, build_anew, ..
-        } = self;
-        let created = session
-            .call(replacements::ReplaceJob {
-                job: target.job,
-                reason,
-                cannot_upload,
-                overwrite_agreement,
-                file_removed,
-                only_if_unsent,
-                build_anew,
-            })
-            .await?;
-        for note in &created.about.notes {
-            output.say(note)?;
-        }
-        if self.wait {
-            output.follow(&created, || format!("Created: {}", created.sentence))?;
-            return super::watch::until_delivered(
-                &session,
-                created.about.replacement.to_string(),
-                self.timeout,
-                output,
-            )
-            .await;
-        }
-        let watch = command(&Action::Watch(JobRef { tenant: created.about.tenant, id: created.about.replacement }));
-        output.answer(&created, || format!("Created: {}\nfollow it with: {watch}", created.sentence))?;
-        Ok(Ended::Done)
+        replace(&session, self.statements.request(self.target.job, self.reason), self.waiting, output).await
     }
+}
+
+pub(super) async fn replace(
+    session: &Session,
+    request: ReplaceJob,
+    waiting: Waiting,
+    output: Output,
+) -> anyhow::Result<Ended> {
+    let created = session.call(request).await?;
+    for note in &created.about.notes {
+        output.say(note)?;
+    }
+    let text = format!("Created: {}", created.sentence);
+    waiting.after(session, output, &created, text, &[created.about.replacement]).await
 }

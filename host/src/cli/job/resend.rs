@@ -1,16 +1,16 @@
-//! `waybill job resend`: a named person's decision to send a delivered file once more.
-
-use std::time::Duration;
+//! `waybill job resend`: a named person's decision to send once more what has arrived, or may have.
 
 use waybill_api::requests::fields::Words;
+use waybill_api::requests::job_reads::ExplainJob;
 use waybill_api::requests::resends::ResendJob;
 use waybill_operations::Action;
-use waybill_operations::command_line::command;
+use waybill_operations::explain::DeliveryState;
 use waybill_rules::job::status::Role;
 
-use super::watch::until_delivered;
-use crate::cli::arguments::{By, OneJob, duration, own};
-use crate::cli::backend::Backend;
+use super::replace::{Statements, replace};
+use super::{Waiting, offers};
+use crate::cli::arguments::{By, OneJob, UsageError, own};
+use crate::cli::backend::{Backend, is_refusal};
 use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
@@ -26,27 +26,49 @@ pub(in crate::cli) struct Resend {
     /// Of a set, send only the file with this name.
     #[arg(long, value_name = "NAME")]
     file: Option<String>,
-    /// Send it although the partner has accepted a part of the first copy.
+    /// Send it although the outcome of the first copy is unknown, or the partner has accepted a part of it.
     #[arg(long)]
     anyway: bool,
-    /// Wait until the file is delivered, or until a person is needed.
-    #[arg(long)]
-    wait: bool,
-    /// Stop waiting after this time, such as 10min.
-    #[arg(long, value_name = "TIME", value_parser = duration, requires = "wait")]
-    timeout: Option<Duration>,
+    #[command(flatten)]
+    waiting: Waiting,
     #[command(flatten)]
     by: By,
+    #[command(flatten, next_help_heading = "With an unknown outcome")]
+    statements: Statements,
 }
 
 impl Resend {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let Self { target, reason, name, file, anyway, wait, timeout, by } = self;
+        let Self { target, reason, name, file, anyway, waiting, by, statements } = self;
         let session = backend.open(Role::Api, &target.tenant, Some(&by)).await?;
-        let created = session.call(ResendJob { job: target.job, reason: Words(reason), name, file, anyway }).await?;
-        let job = created.about.job;
-        let next = if wait { String::new() } else { format!("\nFollow it with: {}", command(&Action::Watch(job))) };
-        output.answer(&created, || format!("Created: {}{next}", created.sentence))?;
-        if wait { until_delivered(&session, job.id.to_string(), timeout, output).await } else { Ok(Ended::Done) }
+        if anyway && name.is_none() && file.is_none() {
+            let story = session.call(ExplainJob { job: target.job.clone() }).await?;
+            let replaced = offers::actions(&story).find_map(|action| match action {
+                Action::Replace { job, .. } if story.delivery.state != DeliveryState::Delivered => Some(job.id),
+                _ => None,
+            });
+            if let Some(job) = replaced {
+                return replace(&session, statements.request(job.to_string(), reason), waiting, output).await;
+            }
+        }
+        if statements != Statements::default() {
+            let text = "the options for an unknown outcome need --anyway, and a file whose outcome is unknown";
+            return Err(UsageError(text.to_owned()).into());
+        }
+        let request =
+            |job| ResendJob { job, reason: Words(reason.clone()), name: name.clone(), file: file.clone(), anyway };
+        let created = match session.call(request(target.job.clone())).await {
+            // After a retry, the key means the job that delivered it.
+            Err(error) if is_refusal(&error, |refusal| refusal.code == "SeveralJobs") => {
+                let delivery = session.call(ExplainJob { job: target.job }).await?.delivery;
+                if delivery.state != DeliveryState::Delivered {
+                    return Err(error);
+                }
+                session.call(request(delivery.job.to_string())).await?
+            }
+            answer => answer?,
+        };
+        let text = format!("Created: {}", created.sentence);
+        waiting.after(&session, output, &created, text, &[created.about.job.id]).await
     }
 }

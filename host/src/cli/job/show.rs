@@ -90,10 +90,16 @@ pub(in crate::cli) struct Explain {
     /// Also print the timeline, the evidence, the words for the partner, and every possible step.
     #[arg(long)]
     full: bool,
+    /// Print all that is recorded about the job, with its evidence, as JSON.
+    #[arg(long, conflicts_with = "full")]
+    history: bool,
 }
 
 pub(super) async fn explain(backend: &Backend, command: Explain, output: Output) -> anyhow::Result<Ended> {
-    let Explain { target, full } = command;
+    let Explain { target, full, history: wants_history } = command;
+    if wants_history {
+        return history(backend, target).await;
+    }
     let story = backend.ask(&target.tenant, None, job_reads::ExplainJob { job: target.job }).await?;
     // A host of an earlier release sends no headline.
     output.answer(&story, || if full || story.headline.is_empty() { story.in_full() } else { story.in_short() })?;

@@ -23,8 +23,10 @@ pub(in crate::cli) struct Doctor {
 enum DoctorCommand {
     /// Keep what a check finds now from raising alerts and sending messages, for a time.
     #[command(
-        after_help = "Example:\n  waybill doctor acknowledge database_settings --for 90d --reason 'our provider turns fsync off' --as ada@example.com\n\n\
-Exit code 0: acknowledged; 3: no such check; 4: the check finds nothing, or is about files, which `waybill job dismiss` takes."
+        name = "snooze",
+        alias = "acknowledge",
+        after_help = "Example:\n  waybill doctor snooze database_settings --for 90d --reason 'our provider turns fsync off' --as ada@example.com\n\n\
+Exit code 0: snoozed; 3: no such check; 4: the check finds nothing, or is about files, which `waybill job give-up` takes."
     )]
     Acknowledge {
         /// The check's name, which the doctor prints above its findings.
@@ -32,7 +34,7 @@ Exit code 0: acknowledged; 3: no such check; 4: the check finds nothing, or is a
         /// For how long, such as 4h or 30d, and at most a year. It is required, except with --withdraw.
         #[arg(long = "for", value_name = "DURATION", value_parser = duration, required_unless_present = "withdraw")]
         time: Option<Duration>,
-        /// Let acknowledged findings count again.
+        /// Let snoozed findings count again.
         #[arg(long, conflicts_with = "time")]
         withdraw: bool,
         /// Only the findings that contain this text.
@@ -74,8 +76,7 @@ async fn diagnose(backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         }
     }
     if report.checks.iter().any(|check| check.serious && !check.findings.is_empty() && check.can_be_acknowledged()) {
-        text +=
-            "To keep a finding quiet for a time: waybill doctor acknowledge CHECK --for 7d --reason WHY --as YOU\n\n";
+        text += "To keep a finding quiet for a time: waybill doctor snooze CHECK --for 7d --reason WHY --as YOU\n\n";
     }
     let good = report.checks.iter().filter(|check| check.findings.is_empty() && check.acknowledged.is_empty()).count();
     output.answer(&report, || format!("{text}{good} of {} checks found nothing.", report.checks.len()))?;

@@ -1,8 +1,9 @@
-//! `waybill destination show`: the facts of a partner's page in the console.
+//! The facts of a partner's page in the console.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::partners::ShowSetup;
+use waybill_api::requests::replacements::ShowStandingOrder;
 use waybill_api::requests::schedules::{ListSchedules, ScheduleSummary};
 use waybill_operations::answers::AnswerFolder;
 use waybill_operations::destination_profile::DestinationProfile;
@@ -13,7 +14,7 @@ use waybill_operations::{OperationError, command_line};
 use waybill_rules::job::status::Role;
 
 use crate::cli::arguments::Tenant;
-use crate::cli::backend::Backend;
+use crate::cli::backend::{Backend, Session};
 use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
@@ -27,26 +28,39 @@ pub(in crate::cli) struct Details {
 impl Details {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let session = backend.open(Role::Reader, &self.tenant, None).await?;
-        let profile = session.call(ShowDestination { destination: self.destination }).await?;
-        let mut schedules = session.call(ListSchedules { runs: Some(1) }).await?;
-        schedules.retain(|one| one.destination == profile.summary.destination && !one.removed);
-        // Without the bundle, what the database knows is still worth showing.
-        let setup = match session.call(ShowSetup { destination: profile.summary.destination.to_string() }).await {
-            Ok(setup) => Ok(setup),
-            Err(error) => match error.downcast_ref() {
-                Some(OperationError::Refused(refusal)) => Err(command_line::message(&refusal.message)),
-                _ => return Err(error),
-            },
-        };
-        let mut document = serde_json::to_value(&profile)?;
-        if let Some(document) = document.as_object_mut() {
-            document.insert("schedules".to_owned(), json!(schedules));
-            document.insert("setup".to_owned(), json!(setup.as_ref().ok()));
-            document.insert("setup_problem".to_owned(), json!(setup.as_ref().err()));
-        }
-        output.answer(&document, || in_words(&profile, &schedules, &setup))?;
+        let (document, text) = read(&session, self.destination, 1).await?;
+        output.answer(&document, || text)?;
         Ok(Ended::Done)
     }
+}
+
+/// Returns the facts for scripts, and for people.
+pub(super) async fn read(session: &Session, destination: String, runs: u8) -> anyhow::Result<(Value, String)> {
+    let profile = session.call(ShowDestination { destination }).await?;
+    let id = profile.summary.destination;
+    let mut schedules = session.call(ListSchedules { runs: Some(runs) }).await?;
+    schedules.retain(|one| one.destination == id);
+    let remarks = crate::cli::schedule::remarks(&schedules);
+    schedules.retain(|one| !one.removed);
+    // Without the bundle, what the database knows is still worth showing.
+    let setup = match session.call(ShowSetup { destination: id.to_string() }).await {
+        Ok(setup) => Ok(setup),
+        Err(error) => match error.downcast_ref() {
+            Some(OperationError::Refused(refusal)) => Err(command_line::message(&refusal.message)),
+            _ => return Err(error),
+        },
+    };
+    let order = session.call(ShowStandingOrder { destination: id.to_string() }).await?;
+    let mut document = serde_json::to_value(&profile)?;
+    if let Some(document) = document.as_object_mut() {
+        document.insert("schedules".to_owned(), json!(schedules));
+        document.insert("setup".to_owned(), json!(setup.as_ref().ok()));
+        document.insert("setup_problem".to_owned(), json!(setup.as_ref().err()));
+        document.insert("standing_order".to_owned(), json!(order.about.order));
+    }
+    let order = order.about.order.is_some().then(|| format!("{}: {}", profile.summary.name, order.sentence));
+    let lines = [in_words(&profile, &schedules, &setup)].into_iter().chain(order).chain(remarks);
+    Ok((document, lines.collect::<Vec<_>>().join("\n")))
 }
 
 fn in_words(
@@ -81,7 +95,8 @@ fn in_words(
     }
     fact("Format", profile.builder.trim_start_matches("builtin:"));
     for one in schedules {
-        let next = one.next_runs.first().map(|at| format!("; next at {at}")).unwrap_or_default();
+        let next =
+            if one.next_runs.is_empty() { String::new() } else { format!("; next at {}", one.next_runs.join(", ")) };
         fact("Schedule", &format!("{}: {} in {}{}{next}", one.name, one.cron, one.time_zone, one.days_off_in_words()));
     }
     if let Some(expected) = &profile.expected {

@@ -3,16 +3,35 @@
 use comfy_table::Table;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use waybill_api::requests::partners;
+use waybill_operations::RefusalKind;
 use waybill_operations::partners::PartnerSummary;
 
 use crate::cli::arguments::Tenant;
-use crate::cli::backend::Backend;
+use crate::cli::backend::{Backend, is_refusal};
 use crate::cli::output::{Ended, Output};
 
-pub(super) async fn run(backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-    let found = backend.ask(&Tenant::NONE, None, partners::ListPartners {}).await?;
-    output.answer(&found.items, || told(&found.items, &found.directory))?;
-    Ok(Ended::Done)
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct List {
+    /// List only this tenant's destinations, without their bundles. A token for one tenant gets that list by itself.
+    #[arg(long, value_name = "TENANT")]
+    tenant: Option<String>,
+}
+
+impl List {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        if self.tenant.is_none() {
+            match backend.ask(&Tenant::NONE, None, partners::ListPartners {}).await {
+                Ok(found) => {
+                    output.answer(&found.items, || told(&found.items, &found.directory))?;
+                    return Ok(Ended::Done);
+                }
+                // Scripts rely on the shape of the answer.
+                Err(error) if !output.is_json() && is_refusal(&error, |one| one.kind == RefusalKind::Forbidden) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        crate::cli::destination::List { tenant: Tenant { typed: self.tenant } }.run(backend, output).await
+    }
 }
 
 fn told(bundles: &[PartnerSummary], directory: &str) -> String {

@@ -1,4 +1,4 @@
-//! `waybill partner`: the bundles in the partners directory, checks of their servers, and enabling or disabling destinations.
+//! `waybill partner`: every command about a partner, its bundle and its destinations.
 //!
 //! Each command has a file. Bundles are read from disk as the host reads them; the status of destinations comes from the database.
 
@@ -7,8 +7,11 @@ mod check;
 pub(super) mod details;
 mod list;
 pub(super) mod preview;
+mod resume;
 pub(super) mod run_now;
+pub(super) mod sample;
 mod show;
+mod statement;
 pub(super) mod switch;
 
 use crate::cli::backend::Backend;
@@ -21,10 +24,10 @@ pub(super) enum PartnerCommand {
     Add(Box<add::Add>),
     /// List the bundles in the partners directory, with their destinations and any problems.
     #[command(after_help = "Example:\n  waybill partner list")]
-    List,
-    /// Show one bundle in full: contract, names, limits, destinations and server checks.
+    List(list::List),
+    /// Show a partner's server, keys, query, schedules and contract, and which files to edit.
     #[command(after_help = "Example:\n  waybill partner show northwind\n\n\
-Exit code 0: shown; 3: no such bundle; 4: shown, but hosts refuse it.")]
+Exit code 0: shown; 3: no such destination or bundle; 4: shown, but hosts refuse it.")]
     Show(show::Show),
     /// Check a destination's server against its contract.
     ///
@@ -36,13 +39,54 @@ Exit code 0: shown; 3: no such bundle; 4: shown, but hosts refuse it.")]
 Exit code 0: nothing contradicts the contract; 3: no such destination; 4: something does, the server or a query cannot be used, \
 or hosts refuse the bundle; 5: the server or a query's database could not be reached, try again.")]
     Check(check::Check),
-    /// Enable a disabled destination. If its server was ever checked, the last check must agree with the contract.
+    /// Build a partner's next file, and show its name, size and first lines. Nothing is sent.
+    ///
+    /// No job is created, and no serial number is used. With a schedule, it is the file of the next run.
+    #[command(after_help = "Example:\n  waybill partner preview acme --as ada@example.com\n\n\
+Exit code 0: built; 3: no such destination; 4: the file cannot be built, or has more than 64 MiB; 5: the query's database \
+could not be reached, or it took more than 30 s.")]
+    Preview(preview::Preview),
+    /// Send a partner's file now.
+    ///
+    /// With a schedule, the file has the period since the last run, and the next scheduled run starts where it ends.
+    /// Without one, this creates an ordinary job.
+    #[command(after_help = "Example:\n  waybill partner run acme --as ada@example.com --wait\n\n\
+Exit code 0: the job is created (or delivered, with --wait); 3: no such destination or schedule; 4: refused, with the reason; \
+5: a scheduled run is due, try again.")]
+    Run(run_now::RunAhead),
+    /// Check the record of rows against the source, and say how many rows are delivered, on the way, owed and written off.
+    ///
+    /// It sends nothing. It finds the rows that no run would take, such as those that were entered late.
     #[command(
-        after_help = "Example:\n  waybill partner enable acme --reason 'checked, and their desk confirmed' --as ada@example.com\n\n\
-Exit code 0: enabled; 3: no such destination; 4: refused, with what contradicts the contract; 5: it changed in the meantime, try again."
+        after_help = "Example:\n  waybill partner balance acme\n  waybill partner balance acme --send --reason 'entered late'\n\n\
+Exit code 0: no owed row needs a person; 4: some do; 5: the source could not be read."
     )]
+    Balance(super::owed_rows::Balance),
+    /// Show the files, rows, sums and approvers of a month.
+    #[command(after_help = "Examples:\n  waybill partner statement bank\n  \
+waybill partner statement bank --month 2026-12 --csv > bank-2026-12.csv\n\n\
+Exit code 0: shown; 3: no such destination.")]
+    Statement(statement::Statement),
+    /// Let a partner's jobs go on: after a fix, after `partner disable`, or after a restore.
+    ///
+    /// If the jobs wait for a statement, the command says which. A destination whose server was ever checked is enabled only if
+    /// the last check agrees with the contract.
+    #[command(
+        after_help = "Example:\n  waybill partner resume acme --reason 'they have a new password' --as ada@example.com\n\n\
+Exit code 0: its jobs go on, or your statement is recorded; 3: no such destination; 4: they still wait, with the reason."
+    )]
+    Resume(resume::Resume),
+    /// Show the next serial number, or state the last one after a restore.
+    #[command(
+        after_help = "Example:\n  waybill partner serial acme\n  waybill partner serial acme --last 4711 --reason 'their import log' --as ada@example.com\n\n\
+Exit code 0: shown or recorded; 3: no such destination or job; 4: a file has had a higher number, the number does not fit, \
+or an open job needs --keep or --renumber."
+    )]
+    Serial(super::holds::Serial),
+    /// Enable a disabled destination.
+    #[command(hide = true, after_help = "`waybill partner resume` has superseded this command, which keeps working.")]
     Enable(switch::Switch),
-    /// Disable a destination: its jobs wait until it is enabled. Deliveries in progress finish.
+    /// Disable a destination: its jobs wait until you resume it. Deliveries in progress finish.
     #[command(
         after_help = "Example:\n  waybill partner disable acme --reason 'they move their server' --as ada@example.com\n\n\
 Exit code 0: disabled; 3: no such destination."
@@ -54,8 +98,14 @@ impl PartnerCommand {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         match self {
             Self::Add(command) => Box::pin(command.run(&backend.config, backend.embedded, output)).await,
-            Self::List => list::run(backend, output).await,
-            Self::Show(command) => command.run(backend, output).await,
+            Self::List(command) => command.run(backend, output).await,
+            Self::Preview(command) => Box::pin(command.run(backend, output)).await,
+            Self::Run(command) => Box::pin(command.run(backend, output)).await,
+            Self::Resume(command) => Box::pin(command.run(backend, output)).await,
+            Self::Balance(command) => Box::pin(command.run(backend, output)).await,
+            Self::Serial(command) => Box::pin(command.run(backend, output)).await,
+            Self::Show(command) => Box::pin(command.run(backend, output)).await,
+            Self::Statement(command) => command.run(backend, output).await,
             Self::Check(command) => command.run(backend, output).await,
             Self::Enable(command) => command.enable(backend, output).await,
             Self::Disable(command) => command.disable(backend, output).await,

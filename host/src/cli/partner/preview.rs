@@ -1,4 +1,4 @@
-//! `waybill destination preview`: builds a destination's file without sending it.
+//! `waybill partner preview`: builds a destination's file without sending it.
 
 use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
@@ -9,6 +9,7 @@ use waybill_api::requests::partners::PreviewFile;
 use waybill_operations::partners::PreviewedFile;
 use waybill_rules::job::names::check_name;
 
+use super::sample::Sample;
 use crate::cli::arguments::{By, Tenant, pair};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
@@ -33,6 +34,12 @@ pub(in crate::cli) struct Preview {
     /// also needs the role downloader. The files of a set are saved in a new directory of this name.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
+    /// Build no file, and show this many rows as the query returns them, up to 100.
+    #[arg(long, value_name = "COUNT", conflicts_with_all = ["schedule", "key", "lines", "output"])]
+    rows: Option<u8>,
+    /// The query whose rows to show. Not needed if there is only one.
+    #[arg(long, value_name = "NAME", requires = "rows")]
+    query: Option<String>,
     #[command(flatten)]
     tenant: Tenant,
     #[command(flatten)]
@@ -41,6 +48,10 @@ pub(in crate::cli) struct Preview {
 
 impl Preview {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        if let Some(rows) = self.rows {
+            let Self { destination, query, scope, tenant, by, .. } = self;
+            return Sample { destination, query, scope, rows, tenant, by }.run(backend, output).await;
+        }
         let request = PreviewFile {
             destination: self.destination,
             schedule: self.schedule,

@@ -1,9 +1,11 @@
-//! `waybill destination run`: sends a destination's file now, ahead of its schedule.
+//! `waybill partner run`: sends a destination's file now, ahead of its schedule.
 
+use waybill_api::Operation as _;
 use waybill_api::requests::periods::RunNow;
 
 use crate::cli::arguments::{By, Tenant, pair};
 use crate::cli::backend::Backend;
+use crate::cli::job::Waiting;
 use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
@@ -23,6 +25,8 @@ pub(in crate::cli) struct RunAhead {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
+    waiting: Waiting,
+    #[command(flatten)]
     tenant: Tenant,
     #[command(flatten)]
     by: By,
@@ -38,7 +42,9 @@ impl RunAhead {
             period_start: None,
             dry_run: self.dry_run,
         };
-        let run = backend.ask(&self.tenant, (!self.dry_run).then_some(&self.by), request).await?;
-        output.done(&run, "")
+        let session = backend.open(RunNow::ROUTE.login, &self.tenant, (!self.dry_run).then_some(&self.by)).await?;
+        let run = session.call(request).await?;
+        let text = format!("{}: {}", run.outcome, run.sentence);
+        self.waiting.after(&session, output, &run, text, run.about.job.as_slice()).await
     }
 }

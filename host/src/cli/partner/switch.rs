@@ -1,4 +1,4 @@
-//! `waybill partner enable` and `disable`, recorded with who and why.
+//! `waybill partner resume` and `disable`, recorded with who and why.
 
 use waybill_api::requests::destinations;
 use waybill_api::requests::fields::Words;

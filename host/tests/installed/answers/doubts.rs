@@ -23,7 +23,7 @@ async fn a_refused_row_that_was_accepted_too_stays_withheld() -> anyhow::Result<
     answer(&acme, "2.csv", format!("{HEADER}a,2,ok,\n")).await?;
     answer(&acme, "3.csv", refusal).await?;
     acme.run("waybill doctor").says(4, &["rows_refused"]);
-    acme.explain("a").says(0, &[DISAGREE]).omits(&["--refused"]);
+    acme.explain("a").says(0, &[DISAGREE]).omits(&["job retry"]);
     acme.run("waybill row release --job a --refused --reason again").says(4, &["also accepted"]);
     add(&acme, 3);
     add(&acme, 4);
@@ -70,7 +70,7 @@ async fn an_old_refusal_does_not_follow_its_row_and_a_restore_forgets_releases()
     host.stop();
     acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
     acme.ok("waybill database accept --all --lost an-hour; waybill row confirm acme --reason compared");
-    acme.explain("a").says(0, &["may have left again"]).omits(&["--refused"]);
+    acme.explain("a").says(0, &["may have left again"]).omits(&["job retry"]);
     acme.run("waybill row release --job a --refused --reason again").says(4, &["may have left again"]);
     let _host = acme.host().await?;
     acme.until("waybill answer list --needs-person", "out/2.csv").await.map(drop)
@@ -93,7 +93,7 @@ async fn a_late_answer_that_quotes_a_reused_name_needs_a_person() -> anyhow::Res
 
     // The next file has all rows, whatever is released.
     acme.ok(&format!("waybill answer tie {late} --job monday --reason asked"));
-    acme.explain("monday").says(0, &["1 of 2 accepted"]).omits(&["--refused"]);
+    acme.explain("monday").says(0, &["1 of 2 accepted"]).omits(&["job retry"]);
     acme.run("waybill row release --job monday --refused --reason mended").says(4, &["also the accepted ones"]);
     Ok(())
 }

@@ -22,16 +22,12 @@ async fn answers_add_up_over_time_and_only_refused_rows_leave_again() -> anyhow:
     answer(&acme, "1.csv", "file,row,result,reason\npay.csv,1,ok,\npay.csv,2,ok,\npay.csv,3,pending,\n").await?;
     acme.ok("waybill job explain pay").omits(&["accepted it"]);
     answer(&acme, "2.csv", "file,row,result,reason\n0017,3,rejected,closed account\n0017,4,ok,\n").await?;
-    acme.run("waybill job explain pay").says(0, &["3 of 4 accepted"]).omits(&[
-        "job replace",
-        "job resend",
-        "job correct",
-    ]);
+    acme.run("waybill job explain pay").says(0, &["3 of 4 accepted"]).omits(&["job resend", "job settle"]);
     acme.run("waybill job answers pay").says(0, &["closed account"]);
     acme.run("waybill status").says(4, &["pay"]);
-    acme.run(&format!("waybill job correct pay --from completed --to failed {DECIDED}")).says(4, &["row release"]);
+    acme.run(&format!("waybill job correct pay --from completed --to failed {DECIDED}")).says(4, &["job retry"]);
 
-    acme.ok("waybill row release --job pay --refused --reason mended").says(0, &["1 row"]);
+    acme.ok("waybill job retry pay --reason mended").says(0, &["1 row"]);
     acme.delivered("again").await?;
     assert_eq!(ids(&acme, "again"), [3]);
     acme.until("waybill status; echo ended with $?", "ended with 0").await?;
@@ -39,7 +35,7 @@ async fn answers_add_up_over_time_and_only_refused_rows_leave_again() -> anyhow:
     // A later refusal counts, and the old one does not release its row a second time.
     answer(&acme, "3.csv", "file,row,result,reason\npay,2,rejected,returned\n").await?;
     acme.run("waybill job explain pay").says(0, &["2 of 4 accepted"]);
-    acme.ok("waybill row release --job pay --refused --reason mended");
+    acme.ok("waybill job retry pay --reason mended");
     acme.delivered("third").await?;
     assert_eq!(ids(&acme, "third"), [2]);
 
@@ -50,7 +46,7 @@ async fn answers_add_up_over_time_and_only_refused_rows_leave_again() -> anyhow:
     answer(&acme, "5.csv", "file,row,result,reason\nagain,3,ok,\n").await?;
     for command in ["waybill job explain again", "waybill job explain again --full"] {
         let told = acme.run(command).says(0, &["answers disagree", "Ask the partner what they have processed"]);
-        told.omits(&["job correct", "job replace", "job resend", "job create", "--refused"]);
+        told.omits(&["job settle", "job retry", "job resend", "job create"]);
     }
     Ok(())
 }

@@ -98,7 +98,7 @@ async fn a_failed_key_is_listed_and_its_standing_order_waits_to_be_given_again()
 
     let order = "would have replaced these keys, which are left to you: closed, released.";
     acme.run("waybill database show").says(0, &[&closed, &released, order]);
-    acme.explain(&closed).says(0, &["may have forgotten a replacement", "may have reached you", "job reconcile"]);
+    acme.explain(&closed).says(0, &["may have forgotten a replacement", "may have reached you", "job settle"]);
     acme.run(&format!("waybill job look {closed}")).says(0, &["may have taken"]);
     acme.run("waybill job replace-unsent --destination acme --reason all").says(0, &["0 jobs", "held back"]);
     acme.ok(&format!("waybill job reconcile {closed} --outcome completed {DECIDED}"));
@@ -134,7 +134,7 @@ async fn only_a_standing_acceptance_of_lossless_failovers_releases_schedules_and
     let accept = "waybill database accept --all --fences-intact --lost asked";
     acme.until("waybill database show", "would make up for").await?;
     acme.run(&format!("{accept} --dry-run"))
-        .says(0, &["of their own: 1 schedule, 1 counter", "schedule resume acme often"]);
+        .says(0, &["of their own: 1 schedule, 1 counter", "partner resume acme --schedule often --last-run"]);
     acme.ok(DUMP);
     acme.run(&format!("{accept} --standing")).says(0, &["Going on: 1 schedule, 1 counter", "will make up for"]);
     let host = acme.host().await?;

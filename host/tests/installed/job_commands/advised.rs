@@ -103,7 +103,7 @@ async fn cli_01_a_rejected_job_is_advised_only_what_works() -> anyhow::Result<()
             &format!("{create} --scope NAME=VALUE --key ANOTHER_KEY --as YOU"),
         ],
     );
-    told.omits(&["edit the job", "waybill job edit", "waybill job replace"]);
+    told.omits(&["edit the job", "waybill job edit", "waybill job retry"]);
     db.waybill(&["show", &job.to_string()])?.says(0, &["rejected      The destination acme does not allow"]);
 
     // What the advice is about.
@@ -124,7 +124,7 @@ async fn cli_01_a_taken_key_is_named_with_the_job_that_has_it() -> anyhow::Resul
     let (key, destination) = (format!("key-{job}"), db.destination.to_string());
     let create =
         |more: &[&str]| db.waybill(&[&["create", "--destination", &destination, "--key", &key], more].concat());
-    let look = format!("waybill job show {job}");
+    let look = format!("waybill job explain {job}");
     for more in [&[][..], &["--idempotency-key", "order-4711"]] {
         create(more)?.says(4, &["KeyTaken", &key, "Delivering", &look]);
         let json = create(&[more, &["--json"]].concat())?.only_json()?;
@@ -154,13 +154,13 @@ async fn vrd_04_the_trigger_that_is_not_confirmed_is_named_with_what_a_person_ca
         &format!("We could not confirm its trigger file {trigger}."),
         "What you can do next",
         "The partner accepted it (answers/4711.ack",
-        "--outcome completed",
+        "--outcome delivered",
     ];
     in_order(&told, &parts);
     told.omits(&["Ask the partner whether they have the file"]);
     let next = db.waybill(&["explain", &of.job.to_string(), "--json"])?.only_json()?;
     let first = next["next"][0]["command"].as_str().unwrap_or_default();
-    assert!(first.contains("--outcome completed"), "{next}");
+    assert!(first.contains("--outcome delivered"), "{next}");
 
     let of = without_trigger(&db, None).await?;
     let told = db.explain(of.job)?;
@@ -171,7 +171,7 @@ async fn vrd_04_the_trigger_that_is_not_confirmed_is_named_with_what_a_person_ca
         &format!("We could not confirm its trigger file {trigger}: please check whether you have that, too."),
         "Ask the partner whether they have the file",
         "create it there yourself",
-        "waybill job reconcile",
+        "waybill job settle",
     ];
     in_order(&told, &parts);
     Ok(())
@@ -212,7 +212,7 @@ async fn rpl_01_a_file_that_could_not_be_built_is_not_built_by_the_same_scope() 
     let told = db.explain(of.job)?;
     let parts = [
         "also has the same scope",
-        "waybill job replace",
+        "waybill job retry",
         "To use a different scope",
         "a new key",
         "waybill job create --destination",

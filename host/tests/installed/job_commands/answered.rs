@@ -60,8 +60,8 @@ async fn cor_01_a_refusal_of_what_is_completed_comes_first_and_its_steps_work_in
             "our file was under its name",
             "create a new job, which gets its own key",
             "have the partner remove the file first",
-            &format!("waybill job correct {id} --attempt {} --from completed --to failed", of.attempt),
-            &format!("waybill job replace {id} --file-removed"),
+            &format!("waybill job settle {id} --attempt {} --outcome not-delivered --anyway", of.attempt),
+            &format!("waybill job retry {id} --file-removed"),
         ],
     );
     told.omits(&["the job is done", "was delivered"]);
@@ -114,7 +114,7 @@ async fn rpl_01_no_replacement_is_made_in_passing_while_the_refused_file_lies_th
     let gone = db.unknown(true).await?;
     seen(&db, gone, Some("refused"), gone.job, ours(gone.job)).await?;
     seen(&db, gone, Some("refused"), gone.job, Found::Absent).await?;
-    let told = db.explain(gone.job)?.says(0, &["there was no file under its name", "waybill job replace"]);
+    let told = db.explain(gone.job)?.says(0, &["there was no file under its name", "waybill job retry"]);
     told.omits(&["--file-removed", "remove the file first"]);
     db.replaced(gone.job, &["--cannot-upload", "its host was scrapped"])?;
     Ok(())
@@ -184,14 +184,14 @@ async fn cli_01_attention_names_the_command_that_ends_it() -> anyhow::Result<()>
     .bind(destination)
     .execute(&db.database.pool(Role::Worker.login()).await?)
     .await?;
-    let command = format!("waybill destination resume {destination} --as YOU");
+    let command = format!("waybill partner resume {destination} --as YOU");
     db.explain(job)?.says(0, &["our key was refused", &command]);
     db.program("destination", &["list"])?.says(0, &["needs attention", &command]);
     let listed: Value = db.program("destination", &["list", "--json"])?.only_json()?;
     assert_eq!(listed[0]["next"], command.replace("--as", &format!("--tenant {} --as", db.tenant)));
     db.program("destination", &["resume", &destination.to_string()])?.says(0, &["Resumed"]);
     let told = db.explain(job)?.says(0, &["It is waiting for a free host that serves"]);
-    told.omits(&["destination resume"]);
+    told.omits(&["partner resume"]);
     Ok(())
 }
 

@@ -154,8 +154,8 @@ async fn plg_01_an_older_revision_put_back_is_told_with_what_the_database_has() 
 async fn plg_01_a_long_reason_is_shortened_in_the_list_and_whole_in_the_bundles_own_view() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
-    let command = "waybill destination resume acme --as YOU";
-    let stored = format!("waybill destination resume {DESTINATION} --tenant {TENANT} --as YOU");
+    let command = "waybill partner resume acme --as YOU";
+    let stored = format!("waybill partner resume {DESTINATION} --tenant {TENANT} --as YOU");
     let why =
         format!("{}its end. Fix it, then run: {stored}", "the partner's server refused with status 2. ".repeat(12));
     sqlx::query("UPDATE destinations SET attention_since = clock_timestamp(), attention_why = $1")
@@ -168,7 +168,7 @@ async fn plg_01_a_long_reason_is_shortened_in_the_list_and_whole_in_the_bundles_
     assert!(longest.is_some_and(|longest| longest < 260), "{longest:?}: {}", listed.said);
     let shown = waybill(&host, &["partner", "show", "acme"]).await?;
     shown.says(0, &["its end. Fix it, then run: ", command]);
-    let times = |said: &str| said.matches("waybill destination resume").count();
+    let times = |said: &str| said.matches("waybill partner resume").count();
     assert_eq!((times(&listed.said), times(&shown.said)), (1, 1), "{}\n{}", listed.said, shown.said);
     assert!(stands(&host, "acme").await?.1.contains(&stored));
     Ok(())

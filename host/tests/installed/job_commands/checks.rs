@@ -199,12 +199,12 @@ async fn del_05_a_missing_folder_is_named_and_answers_in_a_folder_of_the_final_n
     )
     .execute(&host.admin)
     .await?;
-    let command = "waybill destination resume acme --as YOU".to_owned();
+    let command = "waybill partner resume acme --as YOU".to_owned();
     check(&host).await?.says(
         0,
         &["Agrees", "The destination still counts as unreachable, and is tried again automatically in 3", &command],
     );
     let json = waybill(&host, &["partner", "check", "acme", "--json"]).await?.only_json()?;
-    assert_eq!(json["next"], format!("waybill destination resume {DESTINATION} --tenant {TENANT} --as YOU"));
+    assert_eq!(json["next"], format!("waybill partner resume {DESTINATION} --tenant {TENANT} --as YOU"));
     Ok(())
 }

@@ -43,7 +43,7 @@ async fn cor_01_a_person_corrects_once_and_the_second_is_refused_with_its_senten
         0,
         &["rosa corrected the record: from Completed to Failed", "Evidence: case 4711", "was not delivered.\""],
     );
-    assert!(!told.said.contains("waybill job correct"), "a step that the store refuses: {}", told.said);
+    assert!(!told.said.contains("waybill job settle"), "a step that the store refuses: {}", told.said);
     Ok(())
 }
 
@@ -97,12 +97,8 @@ async fn cor_01_what_was_never_authorized_is_not_corrected() -> anyhow::Result<(
     let told = db.waybill(&["explain", &id, "--full"])?;
     told.says(
         0,
-        &[
-            "The job failed before anything was sent (BuildFailed): no such column",
-            "was not sent",
-            "waybill job replace",
-        ],
+        &["The job failed before anything was sent (BuildFailed): no such column", "was not sent", "waybill job retry"],
     );
-    assert!(!told.said.contains("waybill job correct"), "{}", told.said);
+    assert!(!told.said.contains("waybill job settle"), "{}", told.said);
     Ok(())
 }

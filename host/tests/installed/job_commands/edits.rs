@@ -35,7 +35,7 @@ async fn edt_01_not_changed_says_what_was_found_and_what_to_do() -> anyhow::Resu
     };
     let queued = db.queued().await?;
     edit(queued, "1")?.says(0, &[]);
-    edit(queued, "1")?.says(4, &["NotChanged", "edited version 1", "version 2 applies now", "waybill job show"]);
+    edit(queued, "1")?.says(4, &["NotChanged", "edited version 1", "version 2 applies now", "waybill job explain"]);
     let running = db.running().await?;
     edit(running.job, "1")?.says(4, &["NotChanged", "A worker has already claimed version 1", "waybill job cancel"]);
     let delivering = db.delivering().await?;

@@ -25,7 +25,7 @@ async fn can_08_a_delivery_under_way_is_neither_canceled_nor_delivered() -> anyh
             "waybill job watch",
         ],
     );
-    for said in ["is canceled", "was delivered", "not delivered", "waybill job cancel", "waybill job replace"] {
+    for said in ["is canceled", "was delivered", "not delivered", "waybill job cancel", "waybill job retry"] {
         assert!(!told.said.contains(said), "{said:?} is in: {}", told.said);
     }
     Ok(())
@@ -42,9 +42,9 @@ async fn can_08_an_unknown_outcome_is_neither_delivered_nor_not() -> anyhow::Res
         &[
             "lease expired during the delivery. Recovery recorded OutcomeUnknown. Nothing was seen.",
             "may have reached you. Please check whether you have it, and do not delete it",
-            &format!("waybill job reconcile {id} --attempt {} --outcome completed", of.attempt),
+            &format!("waybill job settle {id} --attempt {} --outcome delivered", of.attempt),
             "--outcome not-delivered",
-            "waybill job replace",
+            &format!("waybill job resend {id} --anyway"),
         ],
     );
     let json = db.waybill(&["explain", &id, "--json"])?.only_json()?;
@@ -52,13 +52,13 @@ async fn can_08_an_unknown_outcome_is_neither_delivered_nor_not() -> anyhow::Res
     assert!(json["to_the_partner"].as_str().is_some_and(|said| said.contains("may have reached you")), "{json}");
     let (told, next) = (json["told"].as_array().unwrap(), json["next"].as_array().unwrap());
     assert_eq!(told.last().unwrap()["kind"], "ResolvedByRecovery");
-    assert!(next.iter().any(|step| step["command"].as_str().is_some_and(|command| command.contains("job replace"))));
+    assert!(next.iter().any(|step| step["command"].as_str().is_some_and(|command| command.contains("job resend"))));
 
     // Proven never to have published: a person cannot complete it, so that step is not offered.
     let never = db.unknown(false).await?;
     let told = db.waybill(&["explain", &never.job.to_string(), "--full"])?;
     told.says(0, &["--outcome not-delivered"]);
-    assert!(!told.said.contains("--outcome completed"), "{}", told.said);
+    assert!(!told.said.contains("--outcome delivered"), "{}", told.said);
     Ok(())
 }
 

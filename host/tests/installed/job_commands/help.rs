@@ -5,11 +5,9 @@ fn cli_01_every_job_command_has_help_with_an_example() -> anyhow::Result<()> {
     let commands = [
         "create",
         "list",
-        "show",
         "explain",
         "receipt",
         "answers",
-        "files",
         "preview",
         "download",
         "remove-file",
@@ -18,9 +16,10 @@ fn cli_01_every_job_command_has_help_with_an_example() -> anyhow::Result<()> {
         "look",
         "edit",
         "cancel",
-        "replace",
-        "reconcile",
-        "correct",
+        "retry",
+        "resend",
+        "settle",
+        "give-up",
     ];
     for command in commands {
         let output = waybill_tests::program::command().args(["job", command, "--help"]).output()?;
@@ -29,7 +28,7 @@ fn cli_01_every_job_command_has_help_with_an_example() -> anyhow::Result<()> {
         assert!(help.contains(&format!("Example:\n  waybill job {command} ")), "{help}");
         assert!(help.contains("--json"), "{help}");
     }
-    for command in ["watch", "look", "edit", "cancel", "replace", "reconcile", "correct"] {
+    for command in ["watch", "look", "edit", "cancel", "retry", "resend", "settle", "give-up"] {
         let output = waybill_tests::program::command().args(["job", command, "--help"]).output()?;
         assert!(String::from_utf8(output.stdout)?.contains("Exit code 0: "), "{command}");
     }
@@ -38,7 +37,8 @@ fn cli_01_every_job_command_has_help_with_an_example() -> anyhow::Result<()> {
 
 #[test]
 fn cli_01_every_command_for_partners_and_bundles_has_help_with_an_example() -> anyhow::Result<()> {
-    let partner = ["list", "show", "check", "enable", "disable"].map(|command| ["partner", command]);
+    let partner =
+        ["list", "show", "check", "preview", "run", "balance", "resume", "disable"].map(|command| ["partner", command]);
     for command in partner.into_iter().chain([["plugin", "inspect"]]) {
         let output = waybill_tests::program::command().args(command).arg("--help").output()?;
         let help = String::from_utf8(output.stdout)?;
@@ -85,6 +85,24 @@ fn cli_01_wrong_arguments_end_with_code_2_and_say_what_is_right() -> anyhow::Res
         let said = String::from_utf8(output.stderr)?;
         assert_eq!(output.status.code(), Some(2), "{arguments:?}: {said}");
         assert!(said.contains(says), "{arguments:?}: {said}");
+    }
+    Ok(())
+}
+
+/// The table is all that the manual says of these commands, so it must be right.
+#[test]
+fn each_superseded_command_still_exists_and_has_left_the_help() -> anyhow::Result<()> {
+    let help = |words: &[&str]| waybill_tests::program::command().args(words).arg("--help").output();
+    let superseded = "job show, job history, job files, job cancel-many, job dismiss, job release, job replace, job replace-unsent, \
+                      job reconcile, job correct, row release, row balance, row confirm, partner enable, doctor acknowledge, \
+                      destination, schedule";
+    let table = std::fs::read_to_string(waybill_tests::repository().join("docs/reference/stability.md"))?;
+    for command in superseded.split(", ") {
+        let words: Vec<_> = command.split(' ').collect();
+        let (last, above) = words.split_last().unwrap();
+        assert!(help(&words)?.status.success(), "{command}");
+        assert!(!String::from_utf8(help(above)?.stdout)?.contains(&format!("\n  {last} ")), "{command} is listed");
+        assert!(table.contains(&format!("`{command}")), "the table lacks {command}");
     }
     Ok(())
 }

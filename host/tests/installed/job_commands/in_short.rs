@@ -30,7 +30,7 @@ async fn a_delivery_has_a_receipt_that_claims_only_what_is_on_record() -> anyhow
 
     // A failed job has no receipt until a replacement has delivered its key.
     let failed = acme.unsent("PO-2").await?;
-    in_short(&acme, &failed, 80, &["PO-2.csv was not delivered to acme.\nThe upload failed: ", "waybill job replace"]);
+    in_short(&acme, &failed, 80, &["PO-2.csv was not delivered to acme.\nThe upload failed: ", "waybill job retry"]);
     acme.run(&format!("waybill job receipt {failed}")).says(4, &["NoReceipt"]);
     let replacement = acme.replace(&failed, "--only-if-unsent");
     acme.becomes(&replacement, "Completed").await?;
@@ -41,7 +41,7 @@ async fn a_delivery_has_a_receipt_that_claims_only_what_is_on_record() -> anyhow
     acme.collects(".csv");
     let unknown = acme.create("PO-3");
     acme.becomes(&unknown, "OutcomeUnknown").await?;
-    let settle = "waybill job reconcile PO-3 --outcome completed --reason WHY";
+    let settle = "waybill job settle PO-3 --outcome delivered --reason WHY";
     in_short(&acme, &unknown, 150, &["PO-3.csv may have reached acme.", "do not send it another way", settle]);
     acme.run(&format!("waybill job replace {unknown} --reason r --only-if-unsent")).says(4, &["NeedsDecision"]);
     acme.ok(&format!("waybill job reconcile {unknown} --outcome completed {DECIDED}"));

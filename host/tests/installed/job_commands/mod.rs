@@ -18,5 +18,6 @@ mod partners;
 mod reconciliations;
 mod replacements;
 mod tenants;
+mod verbs;
 mod waits;
 mod watching;

@@ -193,7 +193,7 @@ async fn plg_01_the_switch_is_recorded_with_who_and_why_and_holds_jobs() -> anyh
     for list in ["partner", "destination"] {
         waybill(&host, &[list, "list"]).await?.says(0, &["disabled", "by rosa at ", "they move their server"]);
     }
-    let whole = "waybill partner enable acme --reason WHY --as YOU";
+    let whole = "waybill partner resume acme --reason WHY --as YOU";
     waybill(&host, &["destination", "resume", &id]).await?.says(4, &["is disabled", whole]);
     check(&host).await?.says(0, &["Agrees", whole]);
     enable(&host).await?.says(0, &["Enabled: its jobs can start again"]);
@@ -222,11 +222,11 @@ async fn cli_01_what_needs_attention_is_told_with_the_command_that_ends_it() -> 
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let silent = check(&host).await?;
-    assert!(!silent.said.contains("destination resume"), "{}", silent.said);
+    assert!(!silent.said.contains("partner resume"), "{}", silent.said);
     sqlx::query("UPDATE destinations SET attention_since = clock_timestamp(), attention_why = 'our key was refused'")
         .execute(&host.admin)
         .await?;
-    let command = "waybill destination resume acme --as YOU".to_owned();
+    let command = "waybill partner resume acme --as YOU".to_owned();
     check(&host).await?.says(0, &["Agrees", "still needs attention", &command]);
     waybill(&host, &["partner", "list"]).await?.says(0, &["our key was refused", &command]);
     waybill(&host, &["partner", "show", "acme"]).await?.says(0, &[&command]);
@@ -242,7 +242,7 @@ async fn plg_01_a_destination_is_named_by_its_id_or_by_its_name() -> anyhow::Res
     for command in ["disable", "enable"] {
         waybill(&host, &["partner", command, name, "--reason", "why"]).await?.says(0, &["ed: "]);
         let nobodys = waybill(&host, &["partner", command, "nobody's", "--reason", "why", "--json"]).await?;
-        nobodys.says(3, &["NotFound", "nobody's", "waybill destination list"]);
+        nobodys.says(3, &["NotFound", "nobody's", "waybill partner list"]);
     }
     waybill(&host, &["destination", "resume", name]).await?.says(0, &["It was already ready"]);
     waybill(&host, &["destination", "resume", "nobody's"]).await?.says(3, &["NotFound", "nobody's"]);
@@ -251,7 +251,7 @@ async fn plg_01_a_destination_is_named_by_its_id_or_by_its_name() -> anyhow::Res
     let job = created.only_json()?["job"].as_str().context("it has no id")?.to_owned();
     waybill(&host, &["job", "create", "--destination", "nobody's"])
         .await?
-        .says(3, &["NoSuchDestination", "nobody's", "waybill destination list", "start a host that has it first"]);
+        .says(3, &["NoSuchDestination", "nobody's", "waybill partner list", "start a host that has it first"]);
     waybill(&host, &["job", "list", "--wide", "--destination", name]).await?.says(0, &[&job]);
     waybill(&host, &["job", "list", "--destination", "nobody's"]).await?.says(3, &["NoSuchDestination", "nobody's"]);
     waybill(&host, &["destination", "resume", name, "--as", " "])

@@ -28,7 +28,7 @@ async fn cli_01_one_tenant_is_never_typed_and_one_of_two_is_never_guessed() -> a
     installation.run(&format!("waybill job show {job}")).says(0, &["destination   first"]);
     installation.run(&format!("waybill job cancel-many {job} --reason r --dry-run")).says(0, &["1 job"]);
     installation.run("waybill destination disable third --tenant birch --reason r; waybill destination resume third --tenant birch")
-        .says(4, &["waybill partner enable third --tenant birch --reason WHY"]);
+        .says(4, &["waybill partner resume third --tenant birch --reason WHY"]);
     // The console's first tenant is one of these two, and each job's address works without naming one.
     let other = installation.ok("waybill job create --destination third --tenant birch --json").json()["job"].clone();
     installation.ok(": >waybill.toml");

@@ -29,7 +29,7 @@ async fn a_file_that_a_restore_has_forgotten_is_adopted_and_the_failed_delivery_
     acme.explain(&blocked).says(0, &[&format!("waybill job adopt {blocked}")]);
     acme.run(&format!("waybill job replace {blocked} --reason again")).says(4, &["NotReplaceable"]);
     acme.run(&format!("waybill job adopt {first} --reason ours")).says(4, &["NothingToAdopt"]);
-    acme.run(&format!("waybill job adopt {blocked} --reason 'ours, forgotten'")).says(0, &["feed.csv", "job replace"]);
+    acme.run(&format!("waybill job adopt {blocked} --reason 'ours, forgotten'")).says(0, &["feed.csv", "job retry"]);
     acme.run("waybill audit").says(0, &["job.adopt", "rosa", "ours, forgotten"]);
     // Its file is still owed.
     acme.run("waybill doctor").says(4, &["PROBLEM undelivered", &blocked]).omits(&["unknown_file"]);

@@ -38,7 +38,8 @@ async fn an_expected_file_is_overdue_without_a_job_and_until_its_late_job_has_de
     assert!(!acme.run("waybill doctor").says(4, &["PROBLEM deadline_missed"]).said.contains("missing_file"));
     acme.ok("waybill destination enable acme --reason test");
     acme.becomes(&late, "Completed").await?;
-    acme.run(&format!("waybill status {date} --destination acme")).says(4, &[", late", "On time:        ", "Last 30 days:   ....."]);
+    acme.run(&format!("waybill status {date} --destination acme"))
+        .says(4, &[", late", "On time:        ", "Last 30 days:   ....."]);
     let files = files_on(&acme, &date);
     assert!(files.iter().all(|file| ["delivered", "canceled"].contains(&file["state"].as_str().unwrap())), "{files:?}");
     assert_eq!(files_on(&acme, &due.date().next_day().unwrap().to_string()).len(), 1);

@@ -105,7 +105,7 @@ async fn the_commit_is_sent_once_and_only_agreed_statuses_prove_anything() -> an
                     .says(0, &["API refused the file with status 422", "you sent Bearer (a secret)"]),
             ),
             "limited" => {
-                drop(acme.run("waybill job explain limited").says(0, &["API refused the file with status 429"]))
+                drop(acme.run("waybill job explain limited").says(0, &["API refused the file with status 429"]));
             }
             "expired" | "moved" => {
                 acme.run("waybill partner check blind").says(0, &["still needs attention"]);

@@ -63,8 +63,8 @@ async fn at_a_terminal_each_wrong_answer_is_asked_again_and_only_a_yes_is_promis
         &["nowhere", "stranger", "login", &key, "address", &address],
         &["excel", "csv"],
         &["$UNSET", "database", "$DB"],
-        &["SELECT nmae", query, "yes"],
-        &["ab", "settings", "delimiter=;", ""],
+        &["SELECT nmae", query, "yes", "some", "all"],
+        &["ab", "yes", "settings", "delimiter=;", ""],
         &["{day}.csv", "feed-{date}.csv"],
         &["0 25 * * *", "0 6,18 * * *", "Köln", "Berlin", "Europe/Berlin", "name", "feed.csv", "yes", "their mail"],
         &["perhaps", "Y", "", "no", "", "2 days", "mail \"7\"", "{final}.done"],
@@ -80,6 +80,8 @@ async fn at_a_terminal_each_wrong_answer_is_asked_again_and_only_a_yes_is_promis
             "\"nmae\" does not exist",
             "the setting \"delimiter\" is \"ab\"",
             "Its columns are city, id.",
+            "answer all, new or changes",
+            "all that the query returns",
             "would both be called feed-",
             "answer yes or no",
             "feed.csv: 1 row",
@@ -94,6 +96,7 @@ async fn at_a_terminal_each_wrong_answer_is_asked_again_and_only_a_yes_is_promis
     installation
         .run("cat partners/acme/destinations.toml")
         .says(0, &["0 6,18 * * *", "Europe/Berlin", "city = \"Köln\""]);
+    assert_eq!(manifest.options["formulas"], "escape");
 
     typed(&installation, "waybill partner add other", &["."]).says(1, &["no bundle was written"]);
     assert_eq!(std::fs::read_dir(installation.path("partners"))?.count(), 1, "a hidden bundle is left");
@@ -106,8 +109,15 @@ async fn at_a_terminal_each_wrong_answer_is_asked_again_and_only_a_yes_is_promis
     installation
         .run("cat partners/edi/destinations.toml")
         .says(0, &["\nkeep_files = \"30d\"", "\nsame_content = \"wait\""]);
+
+    let keyed = finished.replace(
+        "edi --to . --format file",
+        "keyed --to . --format xml --from $DB --all-rows --sql \"SELECT 1 AS id\"",
+    );
+    typed(&installation, &keyed.replace(" --no-check", ""), &["changes", "number", "id", "", "", ""])
+        .says(0, &["\"number\", which it does not return", "new and changed rows, by id"]);
     let help = installation.ok("waybill partner add -h").stdout;
-    assert!(help.lines().count() <= 32 && help.contains("--new-key"), "{help}");
+    assert!(help.lines().count() <= 35 && help.contains("--new-key"), "{help}");
     Ok(())
 }
 
@@ -185,5 +195,36 @@ async fn a_partner_who_takes_scratch_files_needs_a_staging_folder_and_no_term() 
     acme.collects(".part");
     let said = acme.run("waybill partner check acme").says(4, &["files vanish as they appear"]).said;
     assert!(!said.contains("sole_writer"), "{said}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn each_example_names_what_it_needs_and_delivers_with_the_senders_own_details() -> anyhow::Result<()> {
+    let database = Database::fresh().await?;
+    let installation = Installation::on(&database)?;
+    installation.ok("mkdir -p us edi/out");
+    let add = |name: &str, example: &str, more: &str| {
+        installation
+            .run(&format!("waybill partner add {name} --example {example} --to {name} --from $DB --all-rows {more}"))
+    };
+    add("us", "nacha", "").says(2, &["routing ", "account "]);
+    let columns = "7 AS id, 'Ann' AS name, '021000021' AS routing, 12.50 AS amount";
+    add("us", "nacha", &format!("--sql \"SELECT {columns}\"")).says(2, &["--option sender_id="]);
+    let sender = r#"--option 'sender=B "&" {{ B }}' --option sender_id=9876543210 --option bank=FIRST --option routing=011401533"#;
+    add("us", "nacha", &format!("{sender} --sql \"SELECT {columns}\"")).says(4, &["lacks account"]);
+    add("us", "nacha", &format!("{sender} --sql \"SELECT {columns}, '42' AS account\""))
+        .says(0, &["each row once, by id"]);
+    // Each id is the sample of the other.
+    let ids = "--option sender_id=HARBOR --option receiver_id=ALDER";
+    add("edi", "x12", &format!("{ids} --sql \"SELECT 'A-1' AS sku, 3 AS quantity\"")).says(0, &["out/*.997"]);
+
+    let _host = installation.serve(&["us", "edi"]).await?;
+    installation.ok("waybill partner run us --wait; waybill partner run edi --wait");
+    installation
+        .run("cat us/*.ach")
+        .says(0, &[r#"B "&" {{ B }}"#, "9876543210", "0000001250"])
+        .omits(&["ALDER", "091000019"]);
+    installation.run("cat edi/*.edi").says(0, &["GS*IB*HARBOR*ALDER*", "LIN*1*SK*A-1~", "SE*6*0001~"]);
+    installation.run("waybill partner run us --wait").says(4, &["The export is empty"]);
     Ok(())
 }

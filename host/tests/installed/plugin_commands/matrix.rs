@@ -151,8 +151,8 @@ fn plg_06_dunmore_passes() -> anyhow::Result<()> {
 }
 
 #[test]
-fn plg_06_the_payment_bundles_pass() -> anyhow::Result<()> {
-    ["sepa", "nacha"].into_iter().try_for_each(passes_with_golden_files)
+fn plg_06_the_bundles_with_templates_pass() -> anyhow::Result<()> {
+    ["sepa", "nacha", "x12"].into_iter().try_for_each(passes_with_golden_files)
 }
 
 /// The first and the last file meet the fault, and the case ends with a resend.

@@ -48,6 +48,15 @@ async fn rows_are_found_skipped_and_released_and_a_dry_run_changes_nothing() -> 
     let many = (100_000..110_000).map(|id| id.to_string()).collect::<Vec<_>>().join("\n");
     let body = json!({ "key_file": many, "reason": "r", "dry_run": true, "anyway": true });
     acme.admin.post("/v1/destinations/acme/row-skips", &body).is(200, &["would record 10,000 rows"]);
+    let too_many = json!({ "keys": vec!["1"; 200_001], "reason": "asked" });
+    std::fs::write(acme.path("too-many.json"), too_many.to_string())?;
+    acme.run(&format!(
+        "{} /usr/bin/curl -sS --noproxy '*' -w ' status %{{http_code}}' -H \"Authorization: Bearer $WAYBILL_TOKEN\" -H '{}' \
+             --json @too-many.json $WAYBILL_SERVER/v1/destinations/acme/row-releases",
+        acme.admin.environment(),
+        waybill_tests::api_host::new_key()
+    ))
+    .says(0, &["more than 200,000 keys", "status 400"]);
     acme.admin.get("/jobs?q=987654321").is(200, &["was delivered in the file b.csv"]);
     acme.run("waybill destination show acme").says(0, &["Each row leaves once. Its key is id."]);
     sql(&acme, "INSERT INTO source.payments VALUES (5), (6)");
@@ -93,9 +102,9 @@ async fn after_a_restore_jobs_wait_until_the_rows_of_the_lost_time_are_named() -
     acme.ok("waybill database accept --all --lost a-minute");
     let _host = acme.host().await?;
     let job = acme.create("b");
-    acme.tells(&job, "row confirm").await?;
+    acme.tells(&job, "--rows-complete").await?;
     for (flag, start) in [("--dry-run", "would record 2 rows"), ("", "Recorded 2 rows")] {
-        acme.run(&format!("{skip} {flag}")).says(0, &[start, "1 other row", "did not return 1 of", "row confirm"]);
+        acme.run(&format!("{skip} {flag}")).says(0, &[start, "1 other row", "did not return 1 of", "--rows-complete"]);
     }
     acme.run("waybill row confirm acme --reason compared").says(0, &["Confirmed"]);
     acme.becomes(&job, "Completed").await?;
@@ -112,7 +121,7 @@ async fn a_new_row_key_waits_for_a_skip_and_rows_of_a_waiting_file_are_not_relea
     acme.edit(DESTINATIONS, "row_key = ['id']", "row_key = ['id', 'amount']");
     let _host = acme.host().await?;
     let job = acme.create("b");
-    acme.tells(&job, "row confirm").await?;
+    acme.tells(&job, "--rows-complete").await?;
     acme.run("waybill row skip acme --all --reason sent-before").says(0, &["Recorded 2 rows"]);
     acme.run("waybill row find 1").says(0, &["a.csv", "no longer in use"]);
     add(&acme, 3);

@@ -53,9 +53,9 @@ async fn a_refused_file_closes_when_its_released_rows_have_arrived() -> anyhow::
     let _host = acme.host().await?;
     acme.delivered("a").await?;
     acme.server.put("/a.csv.ack", "NO a")?;
-    acme.until("waybill job explain a", "row release --job a").await?;
+    acme.until("waybill job explain a", "job retry a").await?;
     acme.run("waybill job dismiss a --reason seen").says(4, &["2 refused rows"]);
-    acme.ok("waybill row release --job a --reason mended");
+    acme.ok("waybill job retry a --reason mended");
     assert_eq!(state(&acme, "a"), "rows_to_follow");
     assert_eq!((next_file(&acme, "b").await?, state(&acme, "a").as_str()), (vec![1, 2], "rows_settled"));
     Ok(())

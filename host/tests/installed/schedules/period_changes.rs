@@ -56,7 +56,7 @@ async fn after_a_restore_a_time_between_changed_runs_is_not_rounded_down() -> an
     acme.ok(RESTORE);
     let _host = acme.host().await?;
 
-    let resume = format!("waybill schedule resume acme rare --last {last} --reason asked");
+    let resume = format!("waybill partner resume acme --schedule rare --last-run {last} --reason asked");
     acme.run(&resume).says(4, &["NotARun", "--exactly"]);
     acme.run(&format!("{resume} --exactly")).says(0, &[&last]);
     Ok(())

@@ -30,7 +30,7 @@ pub(super) fn replace(job: &Job, family: &Family) -> Option<Step> {
         (true, false) => Consequence::TwiceIfRecordWrong,
         (false, false) => Consequence::FirstSending,
     };
-    let action = Action::Replace { job: original.into(), file_removed: false };
+    let action = replacing(original, false);
     if let Some(file) = family.adopted_file() {
         let overwrites = if file.overtaken { adoption::OVERTAKEN } else { "It overwrites the adopted file." };
         return Some(Step::new(action, &format!("{AGAIN} {overwrites}")).then(risk).then(same_scope));
@@ -40,7 +40,11 @@ pub(super) fn replace(job: &Job, family: &Family) -> Option<Step> {
 
 /// A replacement after the partner has removed the file that was there.
 pub(super) fn once_more(original: &Job, instruction: &str) -> Step {
-    Step::new(Action::Replace { job: original.into(), file_removed: true }, instruction)
+    Step::new(replacing(original, true), instruction)
+}
+
+fn replacing(original: &Job, file_removed: bool) -> Action {
+    Action::Replace { job: original.into(), file_removed, is_unknown: original.status == Status::OutcomeUnknown }
 }
 
 /// Says what a replacement would do while the final name holds a file that may be the original's.

@@ -105,7 +105,7 @@ mod tests {
         let steps = rejected(&replacement, &Family::of(vec![replacement.clone(), original]));
         assert!(steps.iter().any(|step| step.sentence().contains("starts with the original's scope")), "{steps:?}");
         let commands: Vec<String> = steps.iter().filter_map(Step::command).collect();
-        assert!(commands.iter().any(|command| command.starts_with("waybill job replace ")), "{commands:?}");
+        assert!(commands.iter().any(|command| command.starts_with("waybill job retry ")), "{commands:?}");
         assert!(!commands.iter().any(|command| command.starts_with("waybill job create ")), "{commands:?}");
     }
 }

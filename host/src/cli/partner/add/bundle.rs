@@ -69,6 +69,11 @@ impl Draft {
         self.query.iter().flat_map(Query::parameters).map(str::to_owned).chain(of_name).collect()
     }
 
+    /// Set if the rows are payments.
+    pub fn currency(&self) -> Option<&'static str> {
+        self.file.example()?.currency
+    }
+
     /// The setting that makes each file's name.
     pub fn file_name(&self) -> String {
         self.file.name(&self.name)
@@ -96,6 +101,11 @@ impl Draft {
     fn write(&self, bundle: &Path, extent: Extent) -> anyhow::Result<()> {
         write_file(&bundle.join("partner.toml"), &self.manifest(extent), SHARED)?;
         write_file(&bundle.join("destinations.toml"), &self.destinations(extent), SHARED)?;
+        if let Some(example) = self.file.example() {
+            for (name, text) in example.files(&self.name, &self.file.options)? {
+                write_file(&bundle.join(name), &text, SHARED)?;
+            }
+        }
         let address = self.query.as_ref().and_then(|query| query.secret_address.as_ref());
         let mut ignored = String::new();
         for (name, secret) in [(ADDRESS_FILE, address), (KEY_FILE, self.new_key.as_ref().map(|key| &key.private))] {
@@ -115,8 +125,7 @@ impl Draft {
 
     fn manifest(&self, extent: Extent) -> String {
         let (name, has_names) = (self.file_name_within(extent), extent >= Extent::Names);
-        let mut options: Table =
-            self.file.options.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
+        let mut options: Table = self.file.settings().map(|(name, value)| (name.to_owned(), value.into())).collect();
         options.insert("name".to_owned(), name.as_str().into());
         let done_file = self.contract.done_file.clone().filter(|_| has_names);
         options.extend(done_file.map(|name| ("done_file".to_owned(), name.into())));
@@ -124,7 +133,11 @@ impl Draft {
         while pattern.contains("**") {
             pattern = pattern.replace("**", "*");
         }
-        let contract = if has_names { self.contract.toml() } else { "[contract]".to_owned() };
+        let mut contract = if has_names { self.contract.toml() } else { "[contract]".to_owned() };
+        if self.currency().is_some() {
+            let skip = "[contract]\n# A file without payments is not valid.\nempty = \"skip\"";
+            contract = contract.replacen("[contract]", skip, 1);
+        }
         let (destination, temporary, contract) = match &self.api {
             None => (
                 "# It serves directories and buckets too.\nbuiltin = \"sftp\"",
@@ -149,7 +162,7 @@ impl Draft {
             temporary = temporary,
             contract = contract,
             options = options
-        )
+        ) + &self.file.example().map(|example| example.manifest_tables(&self.file.options)).unwrap_or_default()
     }
 
     fn destinations(&self, extent: Extent) -> String {
@@ -164,6 +177,9 @@ impl Draft {
         entry.extend(self.tenant.name.clone().map(|name| ("tenant_name", name.into())));
         entry.extend(self.schedule.time_zone.as_deref().map(|zone| ("time_zone", zone.into())));
         entry.extend(self.endpoint.clone());
+        entry.extend(
+            self.file.example().and_then(|example| example.calendar).map(|(name, _)| ("calendar.file", name.into())),
+        );
         let mut withholds = false;
         let query = self.query.as_ref().map(|query| {
             let mut entries = vec![query.database.clone(), ("sql", query.sql.as_str().into())];
@@ -172,10 +188,16 @@ impl Draft {
             if let Some((row_key, send)) = query.keyed.clone() {
                 withholds = send != "all";
                 entries.extend([("row_key", row_key.into()), ("send", send.into())]);
+                if let Some(currency) = self.currency().filter(|_| withholds) {
+                    entries.extend(
+                        [("amount", "amount"), ("currency", currency), ("bad_rows", "hold")]
+                            .map(|(key, value)| (key, value.into())),
+                    );
+                }
             }
             format!("[destination.queries.rows]\n{}\n\n", lines(entries))
         });
-        let is_numbered = self.file_name_within(extent).contains("{serial");
+        let is_numbered = self.file.example().is_some() || self.file_name_within(extent).contains("{serial");
         let serial =
             if is_numbered { "# Files are numbered, and sent one at a time.\nserial = { first = 1 }\n" } else { "" };
         let files = if self.file.takes_finished_files() {

@@ -4,6 +4,7 @@ use anyhow::bail;
 use waybill_rules::placeholders::Placeholder;
 
 use super::contract::Answers;
+use super::example::{EXAMPLES, Example};
 use super::prompt::{Prompt, any_text, yes_or_no};
 use crate::cli::arguments::{UsageError, pair};
 
@@ -20,6 +21,13 @@ const FORMATS: [(&str, &str); 7] = [
 
 #[derive(Debug, clap::Args)]
 pub(super) struct FileOptions {
+    /// Start from a finished example: sepa or nacha for payments, x12 for an inventory advice.
+    ///
+    /// It brings a template, a reader for the partner's answers, and serial numbers. The command says which columns and which
+    /// --option it needs. `--option answers=NAME` says what the answers are called, and `answers=none` reads none.
+    #[arg(long, value_parser = EXAMPLES.each_ref().map(|example| example.name), hide_possible_values = true,
+          conflicts_with_all = ["format", "finished_files"])]
+    example: Option<String>,
     /// csv (the default), fixed-width, json-lines, xml, xlsx, openpgp, or file.
     ///
     /// With `file`, there is no query, and each job brings a finished file.
@@ -46,8 +54,20 @@ pub(super) struct FileOptions {
 }
 
 impl FileOptions {
+    pub fn example(&self) -> Option<&'static Example> {
+        self.example.as_deref().and_then(Example::named)
+    }
+
+    /// The name of the built-in builder.
     pub fn format(&self) -> &str {
-        self.format.as_deref().unwrap_or("csv")
+        self.example().map_or(self.format.as_deref().unwrap_or("csv"), |_| "template")
+    }
+
+    /// The builder's settings, of which a later one takes the place of an earlier one.
+    pub fn settings(&self) -> impl Iterator<Item = (&str, &str)> {
+        let given = self.options.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let given = given.filter(|(name, _)| self.example().is_none_or(|example| !example.takes(name)));
+        self.example().into_iter().flat_map(|example| example.options.iter().copied()).chain(given)
     }
 
     pub fn has_query(&self) -> bool {
@@ -63,7 +83,10 @@ impl FileOptions {
     }
 
     pub fn ending(&self) -> &'static str {
-        FORMATS.iter().find(|(name, _)| *name == self.format()).map_or("", |(_, ending)| ending)
+        match self.example() {
+            Some(example) => example.file_name.rsplit('.').next().unwrap_or_default(),
+            None => FORMATS.iter().find(|(name, _)| *name == self.format()).map_or("", |(_, ending)| ending),
+        }
     }
 
     /// The setting that makes each file's name.
@@ -74,20 +97,32 @@ impl FileOptions {
             _ => "",
         };
         let pgp = if self.option("recipients").is_some() { ".pgp" } else { "" };
-        self.file_name.clone().unwrap_or_else(|| format!("{partner}-{{date}}-{{key}}.{}{packed}{pgp}", self.ending()))
+        self.file_name.clone().unwrap_or_else(|| match self.example() {
+            Some(example) => format!("{}{packed}{pgp}", example.file_name),
+            None => format!("{partner}-{{date}}-{{key}}.{}{packed}{pgp}", self.ending()),
+        })
     }
 
     pub fn ask_for_format(&mut self, prompt: Prompt) -> anyhow::Result<()> {
-        let question = "Which format? (csv, fixed-width, json-lines, xml, xlsx, or `file` for finished files) [csv]";
-        let parse = |text: &str| match FORMATS.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)) {
-            Some((name, _)) => Ok((*name).to_owned()),
-            None => Err("write one of those words".to_owned()),
-        };
-        prompt.fill(&mut self.format, question, parse)
+        if self.example.is_none() {
+            let question = "Which format? (csv, fixed-width, json-lines, xml, xlsx; sepa, nacha, x12; or `file` for finished files) [csv]";
+            let parse = |text: &str| {
+                let mut names =
+                    FORMATS.iter().map(|(name, _)| *name).chain(EXAMPLES.iter().map(|example| example.name));
+                let name = names.find(|name| name.eq_ignore_ascii_case(text));
+                name.map(str::to_owned).ok_or_else(|| "write one of those words".to_owned())
+            };
+            prompt.fill(&mut self.format, question, parse)?;
+            self.example = self.format.take_if(|name| Example::named(name).is_some());
+        }
+        Ok(())
     }
 
     /// Asks for the settings that most partners of this format prescribe.
     pub fn ask_for_main_setting(&mut self, prompt: Prompt) -> anyhow::Result<()> {
+        if let Some(example) = self.example() {
+            return example.ask(&mut self.options, prompt);
+        }
         let (name, question) = match self.format() {
             "csv" => ("delimiter", "Which character separates the fields? (such as ; or `tab`) [,]"),
             "fixed-width" => ("columns", "How wide is each column? (such as id=8 right zero, name=30)"),
@@ -105,13 +140,17 @@ impl FileOptions {
     }
 
     pub fn change_settings(&mut self, prompt: Prompt) -> anyhow::Result<()> {
+        if self.example.is_some() {
+            let given: Vec<_> = self.options.iter().map(|(name, value)| format!("{name}={value}")).collect();
+            prompt.reply(&format!("So far: {}", given.join(", ")));
+        }
         let question =
             "Which setting? (such as header=no or encoding=windows-1252; NAME= removes one; Enter when done)";
         while let Some((name, value)) = prompt.ask(question, pair)? {
             self.options.retain(|(its, _)| its != name.trim());
             self.options.extend((!value.is_empty()).then(|| (name.trim().to_owned(), value.trim().to_owned())));
         }
-        Ok(())
+        self.example().map_or(Ok(()), |example| example.ask(&mut self.options, prompt))
     }
 
     /// Asks for the name, and for the terms of the contract that a name without a key needs.
@@ -144,7 +183,7 @@ impl FileOptions {
 
     /// The settings are forgotten too, because each format has its own.
     pub fn forget_format(&mut self) {
-        self.format = None;
+        (self.format, self.example) = (None, None);
         self.options.clear();
     }
 

@@ -211,7 +211,7 @@ impl Interview<'_> {
 
     async fn sql(&mut self) -> anyhow::Result<()> {
         let Some(query) = &mut self.draft.query else { return Ok(()) };
-        if !self.query.ask_for_sql(query, self.prompt)? {
+        if !self.query.ask_for_sql(query, self.draft.file.example(), self.prompt)? {
             self.forget(Step::Database);
             return Ok(());
         }
@@ -222,7 +222,17 @@ impl Interview<'_> {
             let names: Vec<_> = columns.iter().map(|column| column.name.as_str()).collect();
             self.prompt.reply(&format!("Its columns are {}.", names.join(", ")));
         }
-        self.draft.query.iter().try_for_each(|query| self.query.confirm_all_rows(query, self.prompt))
+        self.check_columns()?;
+        let takes_files = self.draft.file.takes_finished_files();
+        let Some(query) = &mut self.draft.query else { return Ok(()) };
+        self.query.confirm_all_rows(query, self.prompt)?;
+        // The rows of a finished file cannot be withheld.
+        if takes_files { Ok(()) } else { query.ask_which_rows(self.progress.columns.as_deref(), self.prompt) }
+    }
+
+    fn check_columns(&self) -> Result<(), OperationError> {
+        let known = self.draft.file.example().zip(self.progress.columns.as_ref());
+        known.map_or(Ok(()), |(example, columns)| example.check_columns(columns))
     }
 
     /// Has the database prepare the query, without running it.
@@ -311,19 +321,24 @@ impl Interview<'_> {
                 self.forget(step);
                 return Ok(None);
             }
-            self.draft.keeping.ask(!self.draft.file.has_query(), self.prompt)?;
+            let (gets_finished_files, has_payments) = (!self.draft.file.has_query(), self.draft.currency().is_some());
+            self.draft.keeping.ask(gets_finished_files, has_payments, self.prompt)?;
         } else {
             self.describe_query().await?;
+            self.check_columns()?;
         }
         let (staged, columns) = (self.draft.stage(self.partners(), Extent::Whole)?, self.progress.columns.clone());
         if columns.is_none() && self.draft.query.is_some() {
-            self.output.say("The query has not been checked, so the test case has sample columns.")?;
+            self.output.say(&match self.draft.file.example() {
+                Some(example) => format!("The query has not been checked. {}", example.needs()),
+                None => "The query has not been checked, so the test case has sample columns.".to_owned(),
+            })?;
         }
         test_case::write(&staged.path, &self.draft, Extent::Whole, columns, self.prompt).await?;
         Ok(Some(staged))
     }
 
-    /// Builds the real file, as `destination preview` does. A failure is shown too, and the person decides what follows.
+    /// Builds the real file, as `partner preview` does. A failure is shown too, and the person decides what follows.
     async fn show_file(&self) -> anyhow::Result<()> {
         if self.draft.query.is_none() || self.progress.columns.is_none() {
             self.prompt.say(&format!("The files will be called {}.", self.draft.file_name()));

@@ -1,4 +1,4 @@
-//! Whether a new partner's files are kept, and what becomes of a file with the content of an earlier one.
+//! Whether a new partner's files are kept and approved, and what becomes of a file with the content of an earlier one.
 
 use toml::Value;
 use waybill_rules::keeping::KeepingRules;
@@ -15,12 +15,21 @@ pub(super) struct KeepingOptions {
     /// What becomes of a file with the content of an earlier delivery. With `wait`, it needs an approval [default: deliver].
     #[arg(long, value_parser = ["deliver", "wait"])]
     same_content: Option<String>,
+    /// Let each file wait until a second person has approved it.
+    #[arg(long)]
+    approval: bool,
 }
 
 impl KeepingOptions {
     /// These questions come last, and the input may end before them. A script that has no answers for them still works.
-    pub fn ask(&mut self, gets_finished_files: bool, prompt: Prompt) -> anyhow::Result<()> {
+    pub fn ask(&mut self, gets_finished_files: bool, has_payments: bool, prompt: Prompt) -> anyhow::Result<()> {
         let mut ask = || {
+            if has_payments && !self.approval && prompt.is_interactive() {
+                let question = "Should a second person approve each file before it leaves? [yes]";
+                // It stays on if the input ends here.
+                self.approval = true;
+                self.approval = prompt.ask(question, yes_or_no)?.unwrap_or(true);
+            }
             if self.keep_files.is_none() {
                 prompt.say(
                     "A kept file can be seen and sent again. Its data then stays in Waybill's database or bucket.",
@@ -43,6 +52,8 @@ impl KeepingOptions {
             .kept_for()
             .map_or_else(|| "# keep_files = \"30d\"".to_owned(), |time| format!("keep_files = {}", Value::from(time)));
         let mut lines = format!("# A kept file can be seen and sent again.\n{keep}\n");
+        lines += "# Each file waits until a second person has approved it.\n";
+        lines += if self.approval { "approval = true\n" } else { "# approval = true\n" };
         if self.waits() || gets_finished_files {
             lines += "# A file with the content of an earlier delivery waits for an approval.\n";
             lines += if self.waits() { "same_content = \"wait\"\n" } else { "# same_content = \"wait\"\n" };
@@ -52,6 +63,7 @@ impl KeepingOptions {
 
     pub fn summary(&self, gets_finished_files: bool) -> String {
         let kept = self.kept_for().map_or_else(|| "no files".to_owned(), |time| format!("each file for {time}"));
+        let kept = if self.approval { kept + "; a second person approves each file" } else { kept };
         if self.waits() {
             format!("{kept}; a file with the content of an earlier one waits")
         } else if gets_finished_files && self.same_content.is_none() {

@@ -9,6 +9,7 @@ mod azure;
 mod bundle;
 mod contract;
 mod endpoint;
+mod example;
 mod file;
 mod ftps;
 mod https;
@@ -38,6 +39,7 @@ use crate::cli::output::{Ended, Output};
 pub(super) const HELP: &str = "\
 Examples:
   waybill partner add acme          (asks for the rest)
+  waybill partner add bank --example sepa
   waybill partner add acme --to sftp://alder@sftp.acme.example/inbox --key-file acme.key --host-key SHA256:… \\
       --from-env CRM_URL --sql-file orders.sql --schedule 06:00 --time-zone Europe/Berlin --no-input
 
@@ -51,7 +53,8 @@ is written.";
 
 /// Leaves only the options that most partners need in the short help, under one heading.
 pub(super) fn shorten_help(argument: clap::Arg) -> clap::Arg {
-    const USUAL: [&str; 9] = ["name", "to", "key_file", "new_key", "from", "sql", "format", "file_name", "schedule"];
+    const USUAL: [&str; 11] =
+        ["name", "to", "key_file", "new_key", "from", "sql", "row_key", "example", "format", "file_name", "schedule"];
     if USUAL.contains(&argument.get_id().as_str()) {
         argument.help_heading(None)
     } else {
@@ -164,12 +167,14 @@ fn added(draft: &Draft, bundle: &Path, embedded: bool, is_checked: bool) -> Stri
     if draft.schedule.is_set() {
         if !is_checked {
             next.push(format!(
-                "waybill destination resume{embedded} {name}{of_tenant} --as YOU    # if a run was refused before that"
+                "waybill partner resume{embedded} {name}{of_tenant} --as YOU    # if a run was refused before that"
             ));
         }
         next.push(format!(
-            "waybill destination run{embedded} {name}{of_tenant} --as YOU    # sends a file ahead of the schedule"
+            "waybill partner run{embedded} {name}{of_tenant} --as YOU --wait    # sends a file ahead of the schedule"
         ));
+    } else if draft.query.is_some() && draft.parameters().is_empty() {
+        next.push(format!("waybill partner run{embedded} {name}{of_tenant} --as YOU --wait"));
     } else {
         let file = if draft.query.is_none() { " --file PATH" } else { "" };
         let scope = draft
@@ -178,6 +183,9 @@ fn added(draft: &Draft, bundle: &Path, embedded: bool, is_checked: bool) -> Stri
             .fold(String::new(), |scope, parameter| format!("{scope} --scope {parameter}=VALUE"));
         next.push(format!("waybill job create{embedded} --destination {name}{of_tenant}{file}{scope} --as YOU --wait"));
     }
+    let rows = draft.query.as_ref().map(|query| format!("  rows      {}\n", query.which_rows())).unwrap_or_default();
+    let answers = draft.file.example().and_then(|example| example.answers_name(&draft.file.options));
+    let answers = answers.map(|name| format!("  answers   {name}\n")).unwrap_or_default();
     let key = draft.new_key.as_ref().map(|key| {
         let file = bundle.join(endpoint::KEY_FILE);
         format!(
@@ -187,7 +195,7 @@ fn added(draft: &Draft, bundle: &Path, embedded: bool, is_checked: bool) -> Stri
         )
     });
     format!(
-        "\nAdded: {}\n  files     {}\n  tenant    {} ({}:tenant in queries is {})\n  promised  {}\n  kept      {}\n{}Next:\n  {}",
+        "\nAdded: {}\n  files     {}\n{rows}{answers}  tenant    {} ({}:tenant in queries is {})\n  promised  {}\n  kept      {}\n{}Next:\n  {}",
         bundle.display(),
         draft.file_name(),
         tenant.typed(),

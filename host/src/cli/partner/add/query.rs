@@ -17,11 +17,13 @@ use waybill_service::config::Config;
 use waybill_source::{Column, Database, Dialect, SourceError, key_columns};
 
 use super::access::absolute;
+use super::example::Example;
 use super::prompt::{Prompt, any_text, existing_file, yes_or_no};
 use crate::cli::arguments::UsageError;
 
 /// The private file in the bundle for an address that has a password.
 pub(super) const ADDRESS_FILE: &str = "database-url";
+const KEY_QUESTION: &str = "Which columns identify a row? (such as id, or order_id, line)";
 const DESCRIBE_WITHIN: Duration = Duration::from_secs(20);
 /// This is half of the size that `destinations.toml` may have.
 const LONGEST_QUERY_BYTES: u64 = 512 << 10;
@@ -113,13 +115,23 @@ impl QueryOptions {
     }
 
     /// Puts the query into `query`. Returns false if the person wants to correct the database instead.
-    pub fn ask_for_sql(&mut self, query: &mut Query, prompt: Prompt) -> anyhow::Result<bool> {
+    pub fn ask_for_sql(
+        &mut self,
+        query: &mut Query,
+        example: Option<&Example>,
+        prompt: Prompt,
+    ) -> anyhow::Result<bool> {
+        let needs = example.map(Example::needs).unwrap_or_default();
         if self.sql.is_none() && self.sql_file.is_none() {
             prompt.say(
                 "A query can use :tenant, a job's own :parameters, and a schedule's :period_start and :period_end.",
             );
+            if example.is_some() {
+                prompt.say(&needs);
+            }
+            let missing = format!("there is no query; use --sql or --sql-file\n{needs}");
             let question = "Which query gives the rows? (one line, or a file's name; `back` for another database)";
-            let answer = prompt.require(question, "there is no query; use --sql or --sql-file", any_text)?;
+            let answer = prompt.require(question, missing.trim_end(), any_text)?;
             match existing_file(&answer) {
                 Ok(file) => self.sql_file = Some(file),
                 Err(_) if answer == "back" => return Ok(false),
@@ -139,11 +151,15 @@ impl QueryOptions {
             Err(SourceError::NoTenant) => true,
             Err(error) => bail!(UsageError(error.to_string())),
         };
-        if self.row_key.is_empty() && query.dialect.parameters(&sql).any(|name| name == DELIVERED_UNTIL) {
-            bail!(UsageError(format!("the query uses :{DELIVERED_UNTIL}, so it needs a key, such as --row-key id")));
-        }
         let row_key: Vec<_> = self.row_key.iter().map(|column| column.trim().to_owned()).collect();
-        (query.sql, query.keyed) = (sql, (!row_key.is_empty()).then(|| (row_key, self.send.clone())));
+        // A payment must never leave twice.
+        let of_example = example.and_then(|example| example.currency).map(|_| vec!["id".to_owned()]);
+        let row_key = (!row_key.is_empty()).then_some(row_key).or(of_example);
+        (query.sql, query.keyed) = (sql, row_key.map(|row_key| (row_key, self.send.clone())));
+        if query.keyed.is_none() && query.reads_delivered_until() {
+            let missing = format!("the query uses :{DELIVERED_UNTIL}, so it needs a key, such as --row-key id");
+            query.keyed = Some((prompt.require(KEY_QUESTION, &missing, key_columns_of)?, self.send.clone()));
+        }
         Ok(true)
     }
 
@@ -175,6 +191,47 @@ impl QueryOptions {
 }
 
 impl Query {
+    fn reads_delivered_until(&self) -> bool {
+        self.dialect.parameters(&self.sql).any(|name| name == DELIVERED_UNTIL)
+    }
+
+    /// Asks which rows each file has, unless that is known.
+    pub fn ask_which_rows(&mut self, columns: Option<&[Column]>, prompt: Prompt) -> anyhow::Result<()> {
+        if self.keyed.is_some() || !prompt.is_interactive() {
+            return Ok(());
+        }
+        let question =
+            "Does each file have all rows of the query, only new ones, or also changed ones? [all/new/changes]";
+        let send = prompt.require(question, "", |text| match text.to_lowercase().as_str() {
+            "all" => Ok(None),
+            "new" | "once" => Ok(Some("once")),
+            "changes" | "changed" => Ok(Some("changes")),
+            _ => Err("answer all, new or changes".to_owned()),
+        })?;
+        if let Some(send) = send {
+            let row_key = prompt.require(KEY_QUESTION, "", |text| {
+                let row_key = key_columns_of(text)?;
+                let fault = columns.and_then(|columns| key_columns(&row_key, columns).err());
+                fault.map_or(Ok(row_key), |fault| Err(fault.to_string()))
+            })?;
+            self.keyed = Some((row_key, send.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Which rows leave, in a few words.
+    pub fn which_rows(&self) -> String {
+        match &self.keyed {
+            Some((key, send)) if send == "once" => format!("each row once, by {}", key.join(", ")),
+            Some((key, send)) if send == "changes" => format!("new and changed rows, by {}", key.join(", ")),
+            Some(_) => "all that the query returns, in every file".to_owned(),
+            None => {
+                "all that the query returns, in every file; to send each row once, set row_key in destinations.toml"
+                    .to_owned()
+            }
+        }
+    }
+
     /// What a job's scope has to give.
     pub fn parameters(&self) -> BTreeSet<&str> {
         self.dialect.parameters(&self.sql).filter(|name| *name != DELIVERED_UNTIL).collect()
@@ -205,6 +262,11 @@ impl Query {
             }
         }
     }
+}
+
+fn key_columns_of(text: &str) -> Result<Vec<String>, String> {
+    let names: Vec<_> = text.split(',').map(|name| name.trim().to_owned()).collect();
+    if names.iter().any(String::is_empty) { Err("put one comma between two names".to_owned()) } else { Ok(names) }
 }
 
 fn database_address(text: &str) -> Result<String, String> {

@@ -28,7 +28,9 @@ pub(super) async fn write(
     prompt: Prompt,
 ) -> anyhow::Result<()> {
     let columns = columns.unwrap_or_else(|| sample_columns(draft.file.option("columns").unwrap_or("number, name")));
-    let (name, content) = if draft.query.is_some() {
+    let (name, content) = if let Some(example) = draft.file.example() {
+        ("tests/rows/first.csv", example.test_rows.to_owned())
+    } else if draft.query.is_some() {
         ("tests/rows/first.jsonl", rows(&columns))
     } else {
         ("tests/first.txt", "a finished file\n".to_owned())
@@ -85,10 +87,16 @@ fn case(draft: &Draft, extent: Extent) -> anyhow::Result<String> {
             "# For `waybill plugin test`: a finished file, and its name.\nkey = \"K-1\"\ncreated_at = {CREATED_AT}\nfinal_name = {final_name}\nfile = \"first.txt\"\n{scope}"
         ));
     }
+    let example = draft.file.example();
+    let rows = if example.is_some() { "csv" } else { "jsonl" };
+    let calendar =
+        example.and_then(|example| example.calendar).map(|(name, _)| format!("calendar.file = \"{name}\"\n"));
+    let expected =
+        example.map(|_| "serial = 1\n".to_owned()).unwrap_or_default() + &calendar.unwrap_or_default() + &expected;
     Ok(format!(
         "# For `waybill plugin test`: the file that this job must make of these made-up rows, and its name.\n\
          key = \"K-1\"\ncreated_at = {CREATED_AT}\nfinal_name = {final_name}\n{expected}\n\n\
-         [scope]\n{scope}\n[rows]\nrows = \"rows/first.jsonl\"\n"
+         [scope]\n{scope}\n[rows]\nrows = \"rows/first.{rows}\"\n"
     ))
 }
 

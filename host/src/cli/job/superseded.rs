@@ -1,18 +1,33 @@
-//! `waybill job correct`: a named person corrects a recorded outcome, once per attempt.
+//! `waybill job reconcile` and `job correct`, which `job settle` has superseded.
 
 use waybill_api::requests::decisions;
-use waybill_api::requests::fields::job_tag;
 use waybill_operations::Outcome;
 use waybill_rules::job::status::{FailureReason, Status};
 
 use super::decide::Deciding;
+use super::settle::Found;
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Reconcile {
+    #[command(flatten)]
+    deciding: Deciding,
+    /// What you found out.
+    #[arg(long, value_enum, ignore_case = true)]
+    outcome: Found,
+}
+
+impl Reconcile {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        self.deciding.reconcile(backend, self.outcome, output).await
+    }
+}
+
+#[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Correct {
     #[command(flatten)]
-    pub deciding: Deciding,
+    deciding: Deciding,
     /// What is recorded.
     #[arg(long, value_enum, ignore_case = true)]
     from: Recorded,
@@ -34,19 +49,8 @@ enum Recorded {
 
 impl Correct {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let Deciding { target, reason, evidence, .. } = &self.deciding;
         let from = if self.from == Recorded::Completed { Status::Completed } else { Status::Failed };
         let to = if self.to == Recorded::Completed { Outcome::Completed } else { Outcome::NotDelivered };
-        let request = |attempt, dry_run| decisions::CorrectJob {
-            if_match: job_tag(0, from.as_str()),
-            to,
-            failure_reason: self.failure.map(|code| code.to_string()),
-            job: target.job.clone(),
-            attempt,
-            reason: reason.clone(),
-            evidence: evidence.clone(),
-            dry_run,
-        };
-        self.deciding.run(backend, output, request).await
+        self.deciding.correct(backend, from, to, self.failure, output).await
     }
 }

@@ -1,0 +1,59 @@
+//! `waybill job approve`: lets a file leave that waits for a person. At a terminal, it first shows a file that was not named by its checksum.
+
+use waybill_api::requests::fields::Words;
+use waybill_api::requests::holds::ApproveJob;
+use waybill_api::requests::job_reads::ShowJob;
+use waybill_api::requests::kept_files::{ListKeptFiles, PreviewKeptFile};
+use waybill_rules::job::status::Role;
+
+use super::{Waiting, kept};
+use crate::cli::arguments::{By, OneJob, words};
+use crate::cli::backend::{Backend, is_refusal};
+use crate::cli::output::{Ended, Output};
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Approve {
+    #[command(flatten)]
+    target: OneJob,
+    /// Why, for the record.
+    #[arg(long, value_name = "WORDS", value_parser = words)]
+    reason: String,
+    /// The checksum of the kept file or set that you have looked at, as `job explain` shows it. Without it, a second person is
+    /// shown the total and the first rows, and is asked.
+    #[arg(long, value_name = "SHA256")]
+    checksum: Option<String>,
+    #[command(flatten)]
+    waiting: Waiting,
+    #[command(flatten)]
+    by: By,
+}
+
+impl Approve {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let session = backend.open(Role::Api, &self.target.tenant, Some(&self.by)).await?;
+        // A key means its latest job, which is the only one that can wait.
+        let id = session.call(ShowJob { job: self.target.job.clone() }).await?.job.job;
+        let job = || id.to_string();
+        let request = |checksum| ApproveJob { job: job(), reason: Words(self.reason.clone()), checksum };
+        let lacks_checksum = |error: &anyhow::Error| is_refusal(error, |refusal| refusal.code == "ChecksumMissing");
+        let approved = match session.call(request(self.checksum.clone())).await {
+            Err(error) if lacks_checksum(&error) && output.require_terminal().is_ok() => {
+                // The checksum is read first, so that a file which is built anew meanwhile is not approved unseen.
+                let checksum = session.call(ListKeptFiles { job: job() }).await?.checksum_to_approve;
+                let preview = PreviewKeptFile { job: job(), file: None, lines: Some(5), rows: Some(5), encoding: None };
+                output.say(&kept::in_words(&session.call(preview).await?))?;
+                if !output.confirms("\nApprove this file?")? {
+                    output.say("Nothing was approved. To refuse the file, use `waybill job give-up`.")?;
+                    return Ok(Ended::Refused);
+                }
+                session.call(request(checksum)).await?
+            }
+            answer => answer?,
+        };
+        if !self.waiting.is_asked() {
+            return output.done(&approved, "");
+        }
+        let text = format!("{}: {}", approved.outcome, approved.sentence);
+        self.waiting.after(&session, output, &approved, text, &[id]).await
+    }
+}
