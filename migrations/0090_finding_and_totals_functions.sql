@@ -41,6 +41,30 @@ COMMENT ON FUNCTION claim_answer_folder IS 'Begins a round at a destination whos
 REVOKE ALL ON FUNCTION claim_answer_folder FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION claim_answer_folder TO waybill_worker;
 
+CREATE OR REPLACE FUNCTION pass_over_old_answers(destination uuid, names text[], sizes bigint[], times bigint[]) RETURNS timestamptz
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    first_job timestamptz := (SELECT created_at FROM export_jobs WHERE destination_id = destination AND delivery_authorized_at IS NOT NULL ORDER BY created_at LIMIT 1);
+BEGIN
+    IF EXISTS (SELECT FROM answer_folders WHERE destination_id = destination AND listed_at IS NULL) AND NOT was_lost_since('-infinity') THEN
+        INSERT INTO answers (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, read_at, outcome,
+                             dismissed_by, dismissed_because, dismissed_at)
+        SELECT gen_random_uuid(), tenant_id, id, file.name, file.bytes, file.modified, clock_timestamp(), clock_timestamp(), 'other_kind',
+               'Waybill', 'It was there before our first file.', clock_timestamp()
+        FROM destinations, unnest(names, sizes, times) AS file (name, bytes, modified)
+        -- A server's clock may be wrong, and some servers give all files one early date. So only a backlog is judged by it.
+        WHERE id = destination
+          AND (first_job IS NULL
+               OR (cardinality(names) > 100
+                   AND file.modified BETWEEN extract(epoch FROM date '2010-01-01') AND extract(epoch FROM first_job - interval '1 day')))
+        ON CONFLICT DO NOTHING;
+    END IF;
+    RETURN first_job;
+END $$;
+COMMENT ON FUNCTION pass_over_old_answers IS 'At the first listing of a folder, records the files that cannot be about a delivery of ours, so that they are never fetched. Returns when the first job that left was created.';
+REVOKE ALL ON FUNCTION pass_over_old_answers FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION pass_over_old_answers TO waybill_worker;
+
 CREATE OR REPLACE FUNCTION judge_answers(of_job uuid) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = of_job);

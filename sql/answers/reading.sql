@@ -41,9 +41,11 @@ BEGIN
         SELECT gen_random_uuid(), tenant_id, id, file.name, file.bytes, file.modified, clock_timestamp(), clock_timestamp(), 'other_kind',
                'Waybill', 'It was there before our first file.', clock_timestamp()
         FROM destinations, unnest(names, sizes, times) AS file (name, bytes, modified)
-        -- A server's clock may be in another zone, and some servers give all files one early date.
+        -- A server's clock may be wrong, and some servers give all files one early date. So only a backlog is judged by it.
         WHERE id = destination
-          AND (first_job IS NULL OR file.modified BETWEEN extract(epoch FROM date '2010-01-01') AND extract(epoch FROM first_job - interval '1 day'))
+          AND (first_job IS NULL
+               OR (cardinality(names) > 100
+                   AND file.modified BETWEEN extract(epoch FROM date '2010-01-01') AND extract(epoch FROM first_job - interval '1 day')))
         ON CONFLICT DO NOTHING;
     END IF;
     RETURN first_job;

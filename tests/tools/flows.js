@@ -441,7 +441,6 @@ export async function answers(page) {
   await fitsEachScreen(page, 'refused-rows');
   await follow(page, 'Open the job');
   await press(page, 'Retry the refused rows…');
-  await page.getByRole('dialog').getByLabel('Dry run').uncheck();
   await confirm(page, { Reason: 'They have new accounts' }, /Released 2 rows/);
   await page.goto('/partners/acme');
   await follow(page, 'Statement');

@@ -47,6 +47,7 @@ fn add_larkspur(bundle: &Path, folder: &Path, crm_url: &str) -> anyhow::Result<(
         tenant = (ALDER.id.to_string())
         tenant_name = (ALDER.name)
         path = (folder.display().to_string())
+        rules.keep_files = "30d"
         queries.customers = (query("customers", "number, name, country"))
         queries.orders = (query("orders", "number, customer, ordered_on"))
         queries.order_lines = (query("order_lines", "order_number, line, article, quantity"))

@@ -56,6 +56,11 @@ pub enum Action {
         tenant: Uuid,
         destination: Uuid,
     },
+    /// Sends the next file of a destination now.
+    RunNow {
+        tenant: Uuid,
+        destination: Uuid,
+    },
     ListOwedRows {
         tenant: Uuid,
         destination: Uuid,
@@ -182,6 +187,7 @@ impl Action {
             | Self::AcceptLoss => Vec::new(),
             Self::GiveUp { has_rows: true, .. } => vec![Input::Rows, Input::Reason, Input::Actor],
             Self::ListOwedRows { .. }
+            | Self::RunNow { .. }
             | Self::Look(_)
             | Self::StartNow { .. }
             | Self::ResumeDestination { .. }

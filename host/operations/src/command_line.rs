@@ -46,6 +46,7 @@ fn known_part(action: &Action) -> String {
         }
         Action::Dismiss(job) | Action::ReleaseTurn(job) | Action::GiveUp { job, .. } => on("give-up", job),
         Action::ReleaseRows { job, .. } | Action::ReleaseRefusedRows { job, .. } => on("retry", job),
+        Action::RunNow { tenant, destination } => format!("partner run {destination} --tenant {tenant}"),
         Action::ListOwedRows { tenant, destination } => format!("row owed {destination} --tenant {tenant}"),
         Action::AnswerQuestion { tenant, destination } => {
             format!("partner resume {destination} --tenant {tenant} --answer YES_OR_NO")

@@ -26,6 +26,7 @@ pub fn request(action: &Action) -> String {
         Action::Approve { job, .. } => on("POST", job, "/approvals"),
         Action::ReleaseTurn(job) => on("POST", job, "/releases"),
         Action::GiveUp { job, .. } => on("POST", job, "/give-up"),
+        Action::RunNow { tenant, destination } => format!("POST /v1/destinations/{destination}/runs?tenant={tenant}"),
         Action::ListOwedRows { tenant, destination } => {
             format!("GET /v1/destinations/{destination}/owed-rows?tenant={tenant}")
         }

@@ -95,7 +95,7 @@ waybill row resend --job payments-0612 --reason 'the bank has discarded the file
         /// Of the job's rows, release only those that the partner has refused.
         #[arg(long, hide = true, requires = "job", conflicts_with_all = ["key", "key_file", "query"])]
         refused: bool,
-        /// Release all rows of a file that is refused in part, because the partner confirms that they have taken none.
+        /// Release all rows of a file that is refused in part, or of which they have another copy, because the partner confirms that they have taken none.
         #[arg(long, requires = "job", conflicts_with = "refused")]
         anyway: bool,
     },

@@ -125,7 +125,7 @@ impl World {
                     .iter()
                     .all(|one| one.job != Some(id)) => {}
             Some(Action::Dismiss(_)) => drop(self.db.decide("dismiss", id, "")?.says(0, &[])),
-            None if recommended.advice.starts_with("Wait") => {}
+            None | Some(Action::RunNow { .. }) if recommended.advice.starts_with("Wait") => {}
             None if recommended.advice.contains("may have left again") => {
                 let lacking = self.lacking_with(RowStanding::Refused).await?;
                 if !lacking.is_empty() {

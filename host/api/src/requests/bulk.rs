@@ -189,6 +189,9 @@ fn expected(job: &jobs::JobSummary) -> &'static str {
         Ok(Status::Queued | Status::Running) if job.alert.is_some() => {
             "Held back after a restore, and would stay unchanged"
         }
+        Ok(Status::Queued) if job.set.as_ref().is_some_and(|set| set.delivered > 0) => {
+            "Partly delivered, so that it is too late"
+        }
         Ok(Status::Queued) => "Queued, and would be canceled",
         Ok(Status::Running) => "Running, and would only be asked to stop",
         Ok(Status::Delivering) => "Delivering, so that it is too late",

@@ -183,20 +183,14 @@ struct QueryRead<'a> {
     query: &'a str,
     /// The setting `parameters`.
     parameters: Option<&'a String>,
-    /// The setting `template` of a single file.
-    template: Option<&'a String>,
 }
 
 impl QueryRead<'_> {
     /// The query, if the builder is known to read nothing else.
     fn only_query<'q>(&self, queries: &'q BTreeMap<String, Query>) -> Option<&'q Query> {
-        let name = self.builder.builtin()?.name;
-        let reads_only_rows = |text: &String| {
-            text.contains("rows") && !text.split("query").skip(1).any(|rest| rest.trim_start().starts_with('('))
-        };
-        let is_known =
-            SINGLE_QUERY_BUILDERS.contains(&name) || (name == "template" && self.template.is_some_and(reads_only_rows));
-        queries.get(self.query).filter(|_| is_known)
+        queries
+            .get(self.query)
+            .filter(|_| self.builder.builtin().is_some_and(|one| SINGLE_QUERY_BUILDERS.contains(&one.name)))
     }
 }
 
@@ -205,11 +199,11 @@ fn query_reads<'a>(manifest: &'a Manifest, settings: &'a BTreeMap<String, String
     let parameters = settings.get("parameters");
     if manifest.members().is_empty() {
         let query = settings.get("query").map_or("rows", String::as_str);
-        return vec![QueryRead { builder: &manifest.builder, query, parameters, template: settings.get("template") }];
+        return vec![QueryRead { builder: &manifest.builder, query, parameters }];
     }
     let reads = manifest.members().iter().filter_map(|member| {
         let (data, own) = (member.data()?, member.options.get("parameters"));
-        Some(QueryRead { builder: &data.builder, query: &data.query, parameters: own.or(parameters), template: None })
+        Some(QueryRead { builder: &data.builder, query: &data.query, parameters: own.or(parameters) })
     });
     reads.collect()
 }

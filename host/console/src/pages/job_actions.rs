@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use serde_json::json;
 use waybill_api::requests::fields::job_tag;
-use waybill_api::requests::{decisions, destinations, holds, job_changes, owed, partners, replacements};
+use waybill_api::requests::{decisions, destinations, holds, job_changes, owed, partners, periods, replacements};
 use waybill_operations::destinations::DestinationSummary;
 use waybill_operations::explain::{Consequence, OfferedStep, Story};
 use waybill_operations::jobs::JobSummary;
@@ -211,6 +211,8 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
         Action::GiveUp { job, .. } if shown.awaits_approval && !page.visit.caller.grants.allow(AccessRole::Operator, page.visit.tenant) => super::rows::give_up(job.id, false).titled("Refuse"),
         Action::GiveUp { job, has_rows } => super::rows::give_up(job.id, has_rows),
         Action::ReleaseRows { job, destination } => super::rows::release_of_job(destination, job.id, false),
+        Action::RunNow { destination, .. } => Form::new::<periods::RunNow>("Run now", json!({ "destination": destination }))
+            .means("This sends the next file now, with all rows that are due."),
         Action::ListOwedRows { destination, .. } => super::rows::owed(destination),
         Action::Adopt(job) => Form::new::<replacements::AdoptFile>("Adopt the file", json!({ "job": job.id })).reason(),
         Action::Resend(job) => kept_files::resend(json!({ "job": job.id }), shown.kept_files.len() > 1),

@@ -145,8 +145,8 @@ pub(super) fn release_of_job(destination: Uuid, job: Uuid, refused: bool) -> For
     let known = json!({ "destination": destination, "job": job, "refused": refused });
     Form::new::<ReleaseRows>(if refused { "Retry the refused rows" } else { "Retry its rows" }, known)
         .reason()
+        .means("They go into the next file, so correct their data first.")
         .with(html! { @if !refused { (anyway()) } })
-        .with(dry_run())
 }
 
 pub(super) fn owed(destination: Uuid) -> Form {

@@ -128,7 +128,7 @@ impl Family {
     }
 
     /// The jobs whose file may have arrived.
-    pub(super) fn arrivals(&self) -> impl Iterator<Item = &Job> {
+    pub(crate) fn arrivals(&self) -> impl Iterator<Item = &Job> {
         self.jobs.iter().filter(|job| self.arrivals.contains(&job.id))
     }
 

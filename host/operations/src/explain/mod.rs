@@ -23,6 +23,7 @@ mod brief;
 mod cause;
 mod changed_query;
 mod conditions;
+pub(crate) mod copies;
 mod delivery;
 mod error_text;
 mod evidence;
@@ -55,7 +56,7 @@ pub(crate) use delivery::older_over_newer;
 pub use delivery::{Delivery, DeliveryState};
 pub(crate) use family::Family;
 pub(crate) use next::in_the_way;
-pub use partner_side::{Awaited, PartnerAnswer, PartnerSide, SeenKind};
+pub use partner_side::{AnswerKind, Awaited, PartnerAnswer, PartnerSide, SeenKind};
 pub use receipt::DeliveryReceipt;
 pub use rows::{arrived_twice, owed_by_delivery, row_counts};
 use schemars::JsonSchema;
@@ -157,6 +158,7 @@ pub struct Record {
     /// A sentence that says which rule of the destination makes the job wait.
     ruled: Option<String>,
     conditions: Conditions,
+    unrefused_copy: Option<String>,
     changed_query: Option<changed_query::ChangedQuery>,
     /// What a person has to weigh before replacing the job.
     risk_of_replacing: Option<&'static str>,
@@ -198,6 +200,7 @@ impl Record {
             may_have_been_replaced: held::may_have_been_replaced(pool, &job).await?,
             problem: problem_of(pool, &job, &conditions).await?,
             rows: rows::read(pool, &job, &conditions).await?,
+            unrefused_copy: copies::unrefused_copy(pool, &job, &conditions).await?,
             conditions,
             member_in_the_way: None,
             purged_at: store::retention::purged_at(pool, job.id).await?,

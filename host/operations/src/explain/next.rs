@@ -360,8 +360,8 @@ mod tests {
         for job in [&failed, &original] {
             let offered = commands(job, &[&holder, &failed, &original]);
             assert!(offered.iter().any(|command| command.starts_with(&explain)), "{offered:?}");
-            for refused in ["waybill job retry", "waybill job resend", "waybill job settle"] {
-                assert!(!offered.iter().any(|command| command.starts_with(refused)), "{offered:?}");
+            for refused in ["waybill job retry", "--anyway"] {
+                assert!(!offered.iter().any(|command| command.contains(refused)), "{offered:?}");
             }
         }
         let delivered = job(Status::Completed, None, true, true);

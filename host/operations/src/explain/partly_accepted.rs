@@ -28,8 +28,8 @@ pub(super) fn remedy(job: &Job, partner: &PartnerSide) -> Option<Step> {
     match &partner.standing {
         Some(standing) if standing.has_rows_to_release => Some(Step::new(
             Action::ReleaseRefusedRows { job: job.into(), destination: job.destination },
-            "Correct the data of the refused rows, then retry them. Exactly those leave again, with the next file whose \
-             query returns them. `waybill job answers` lists them with the partner's reasons.",
+            "Correct the data of the refused rows, which the job's answers list, then retry them. Exactly those leave again, with the \
+             next file whose query returns them. `waybill job answers` lists them with the partner's reasons.",
         )),
         Some(standing) if standing.is_disputed => Some(Step::elsewhere(
             "Ask the partner what they have processed, because their answers disagree. Send nothing again until you know. \

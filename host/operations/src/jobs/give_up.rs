@@ -70,7 +70,11 @@ pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Res
         let text = "An approver can only refuse a file that awaits an approval, and its rows must be `held`. Anything else needs the role operator.";
         return Err(OperationError::refused(RefusalKind::Forbidden, "Forbidden", Message::new(text)));
     }
-    let decision = checked_decision(&found, request.rows.or((!request.is_operator).then_some(RowsDecision::Held)))?;
+    // The rows of a resend that has not left are those of the first copy, and stay as they are.
+    let has_own_rows = conditions.resends.is_none() || found.job.status == Status::Completed;
+    let asked = request.rows.or((!request.is_operator).then_some(RowsDecision::Held));
+    let decision =
+        checked_decision(&found, if has_own_rows { asked } else { Some(RowsDecision::Owed) })?.filter(|_| has_own_rows);
     let given_up = GivenUp { job, dry_run: request.dry_run, decision, rows: rows_at_stake(&found) };
     let mut effect = decision.map(|decision| effect(&found, decision)).unwrap_or_default();
     if decision.is_some() && conditions.set.is_some_and(|set| set.has_begun) && found.job.status != Status::Completed {

@@ -42,7 +42,7 @@ pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError
     let kept_files = KeptFileSummary::all_of(&job, &conditions);
     let keyed_rows = explain::rows::read(pool, &job, &conditions).await?;
     let is_to_approve = explain::awaits_approval(&job, &conditions) && conditions.file_to_approve().is_some();
-    let comparison = if is_to_approve { Some(Comparison::read(pool, job.id).await?) } else { None };
+    let comparison = if is_to_approve { Some(Comparison::read(pool, &job).await?) } else { None };
     let waybill_rules::policy::Conditions {
         rows,
         serial,

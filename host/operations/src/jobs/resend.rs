@@ -84,7 +84,8 @@ pub async fn resend(
         ResendOutcome::Created => return describe(pool, about).await,
         ResendOutcome::NotDelivered => (
             "NotDelivered",
-            "Only a delivered file can be sent again. One that was not delivered needs a replacement. Nothing was created.",
+            "Only a file that is recorded as delivered can be sent again, so nothing was created. Retry a file that did not arrive, and \
+             settle an unknown outcome first.",
         ),
         ResendOutcome::NotKept => (
             "NotKept",

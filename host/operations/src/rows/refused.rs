@@ -5,8 +5,10 @@ use waybill_rules::answers::AnswerResult;
 use waybill_store::Pool;
 use waybill_store::answers::decisions::{self, RefusedRows, ReleaseOutcome};
 
-use crate::action::{Action, JobRef};
+use crate::action::{Action, Input, JobRef};
 use crate::error::OperationError;
+use crate::explain::copies::unrefused_copy;
+use crate::explain::{AnswerKind, Family};
 use crate::message::Message;
 use crate::standing::{AFTER_A_LOSS, Standings, has_accepted};
 use crate::words::counted;
@@ -55,6 +57,20 @@ fn not_released(done: &RefusedRows) -> Vec<String> {
     let of_rows = of_rows.into_iter().filter(|(rows, _)| *rows > 0);
     let of_rows = of_rows.map(|(rows, what)| format!("{} {what}.", counted(rows, "refused row")));
     of_file.map(str::to_owned).into_iter().chain(of_rows).collect()
+}
+
+/// Refuses to release the rows of a refused file while the partner may have accepted another copy of it.
+pub(super) async fn require_no_other_copy(pool: &Pool, job: JobRef) -> Result<(), OperationError> {
+    let job = crate::jobs::find(pool, job).await?;
+    let conditions = waybill_store::job_conditions(pool, job.id).await?;
+    let is_refused =
+        Family::read(pool, &job).await?.answer(&job).is_some_and(|answer| answer.kind == AnswerKind::Refused);
+    let Some(copy) = unrefused_copy(pool, &job, &conditions).await?.filter(|_| is_refused) else { return Ok(()) };
+    let text = format!(
+        "Nothing was released. The same file went to the partner as {copy}, which they have not refused, so they could get its rows \
+         twice. If they confirm that they have taken no copy, add "
+    );
+    Err(OperationError::conflict("OtherCopy", Message::new(text).input(Input::Anyway).text(".")))
 }
 
 /// Refuses to release all rows of a file of which the partner has accepted a part. Where the answers count no accepted row,

@@ -132,6 +132,9 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
     }
     for id in files {
         refused::require_nothing_accepted(pool, JobRef { tenant, id }, destination, request.anyway).await?;
+        if !request.anyway {
+            refused::require_no_other_copy(pool, JobRef { tenant, id }).await?;
+        }
     }
     if let Some((by, reason)) = &request.decision {
         for (record, digests) in plan {

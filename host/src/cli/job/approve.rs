@@ -7,7 +7,7 @@ use waybill_api::requests::kept_files::{ListKeptFiles, PreviewKeptFile};
 use waybill_rules::job::status::Role;
 
 use super::{Waiting, kept};
-use crate::cli::arguments::{By, OneJob, words};
+use crate::cli::arguments::{By, OneJob, UsageError, words};
 use crate::cli::backend::{Backend, is_refusal};
 use crate::cli::output::{Ended, Output};
 
@@ -30,7 +30,15 @@ pub(in crate::cli) struct Approve {
 
 impl Approve {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let session = backend.open(Role::Api, &self.target.tenant, Some(&self.by)).await?;
+        let session = backend.open(Role::Api, &self.target.tenant, Some(&self.by)).await.map_err(|error| {
+            match error.downcast_ref::<UsageError>() {
+                Some(why) => {
+                    UsageError(format!("{why}. A second person signs in with `waybill login`, and adds --profile"))
+                        .into()
+                }
+                None => error,
+            }
+        })?;
         // A key means its latest job, which is the only one that can wait.
         let id = session.call(ShowJob { job: self.target.job.clone() }).await?.job.job;
         let job = || id.to_string();

@@ -6,7 +6,7 @@ use waybill_api::requests::job_reads::ExplainJob;
 use waybill_api::requests::owed::DismissJobs;
 use waybill_api::requests::periods::SkipPeriod;
 use waybill_operations::explain::DeliveryState;
-use waybill_operations::{Action, RefusalKind};
+use waybill_operations::{Action, Message, OperationError, RefusalKind};
 use waybill_rules::job::status::Role;
 use waybill_store::Timestamp;
 use waybill_store::rows::decisions::RowsDecision;
@@ -30,6 +30,9 @@ pub(in crate::cli) struct GiveUp {
     /// Only say what would happen.
     #[arg(long)]
     dry_run: bool,
+    /// Let the later jobs of an ordered destination pass a job whose outcome is still unknown.
+    #[arg(long, conflicts_with_all = ["dry_run", "rows", "destination"])]
+    anyway: bool,
     #[command(flatten)]
     tenant: Tenant,
     #[command(flatten)]
@@ -111,6 +114,17 @@ impl GiveUp {
         self.reason.clone().unwrap_or_else(|| "a dry run".to_owned())
     }
 
+    /// All that can be given up of a file that may have arrived is its place in the order.
+    async fn let_others_pass(&self, session: &Session, job: &str, output: Output) -> anyhow::Result<Ended> {
+        if !self.anyway {
+            let text = "The partner may have this file, so nothing was changed. Settle its outcome first. To let later jobs pass \
+                        meanwhile, add --anyway. This one can then never be sent again.";
+            return Err(OperationError::conflict("OutcomeUnknown", Message::new(text)).into());
+        }
+        let released = session.call(ReleaseTurn { job: job.to_owned(), reason: Words(self.reason()) }).await?;
+        output.done(&released, " The partner may have its file, so it needs a person until you settle its outcome.")
+    }
+
     async fn one(&self, session: &Session, job: &str, output: Output) -> anyhow::Result<Ended> {
         let story = match session.call(ExplainJob { job: job.to_owned() }).await {
             Ok(story) => Some(story),
@@ -121,13 +135,8 @@ impl GiveUp {
         let (job, state) = story.as_ref().map_or((job, None), |story| (&story.job, Some(story.delivery.state)));
         let offered =
             |wanted: fn(&Action) -> bool| story.iter().flat_map(offers::actions).any(wanted) && self.rows.is_none();
-        if state == Some(DeliveryState::Unknown)
-            && offered(|action| matches!(action, Action::ReleaseTurn(_)))
-            && !self.dry_run
-        {
-            let released = session.call(ReleaseTurn { job: job.to_owned(), reason: Words(self.reason()) }).await?;
-            return output
-                .done(&released, " The partner may have its file, so it needs a person until you settle its outcome.");
+        if state == Some(DeliveryState::Unknown) && offered(|action| matches!(action, Action::ReleaseTurn(_))) {
+            return self.let_others_pass(session, job, output).await;
         }
         // Where nothing can leave, blocks or is owed, only the problem is left to close.
         let is_only_a_problem = story.is_none()

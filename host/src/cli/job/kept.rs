@@ -73,13 +73,13 @@ pub(super) fn in_words(previews: &<PreviewKeptFile as Operation>::Answer) -> Str
 }
 
 fn compared(comparison: &Comparison) -> Option<String> {
-    let mut lines = vec![format!("Total: {}", comparison.total.as_ref()?)];
+    let mut lines = Vec::from_iter(comparison.total.iter().map(|total| format!("Total: {total}")));
     lines.extend(comparison.sentences.iter().cloned());
     lines.extend(comparison.files.earlier.iter().map(|one| {
         let total = sums_and_rows(one.figures.rows, &one.figures.sums).unwrap_or_default();
         format!("  {}  {total}  {}", one.at, bounded(&one.delivery_key, 200))
     }));
-    Some(lines.join("\n"))
+    (comparison.total.is_some() || comparison.is_unusual).then(|| lines.join("\n"))
 }
 
 /// No line is wrapped, so that each row can be searched for.

@@ -4,6 +4,7 @@ use waybill_api::requests::decisions::{self, CorrectJob, ReconcileJob};
 use waybill_api::requests::fields::job_tag;
 use waybill_api::requests::job_reads::ExplainJob;
 use waybill_operations::Outcome;
+use waybill_operations::explain::DeliveryState;
 use waybill_rules::job::status::{FailureReason, Role, Status};
 
 use super::decide::Deciding;
@@ -47,10 +48,21 @@ impl From<Found> for Outcome {
 }
 
 impl Settle {
-    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+    pub async fn run(mut self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let Deciding { target, by, dry_run, .. } = &self.deciding;
         let session = backend.open(Role::Api, &target.tenant, Some(by)).await?;
         let story = session.call(ExplainJob { job: target.job.clone() }).await?;
+        let dry_run = *dry_run;
+        // A key stands for its job whose outcome is unknown, also if a later one has ended.
+        if story.delivery.state == DeliveryState::Unknown
+            && !story.job.starts_with(&target.job)
+            && self.failure.is_none()
+        {
+            if story.delivery.job.to_string() != story.job {
+                self.deciding.target.job = story.delivery.job.to_string();
+            }
+            return self.deciding.reconcile(backend, self.outcome, output).await;
+        }
         let recorded = [(Status::Completed, Found::Delivered), (Status::Failed, Found::NotDelivered)]
             .into_iter()
             .find(|(status, _)| story.state.starts_with(status.as_str()));

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use uuid::Uuid;
+use waybill_api::requests::job_reads::ShowJob;
 
 use super::watch::until_delivered;
 use crate::cli::arguments::duration;
@@ -44,8 +45,14 @@ impl Waiting {
         output.follow(answer, || text)?;
         let (began, mut ended) = (tokio::time::Instant::now(), Ended::Done);
         for job in jobs {
-            let left = self.timeout.map(|timeout| timeout.saturating_sub(began.elapsed()));
-            match until_delivered(session, job.to_string(), left, output).await? {
+            let left = || self.timeout.map(|timeout| timeout.saturating_sub(began.elapsed()));
+            let mut end = until_delivered(session, job.to_string(), left(), output).await?;
+            // The rest of a set follows the file that was retried.
+            let set = session.call(ShowJob { job: job.to_string() }).await?.job.set;
+            if let Some(set) = set.filter(|set| end == Ended::Done && set.delivered < set.files) {
+                end = until_delivered(session, set.job.to_string(), left(), output).await?;
+            }
+            match end {
                 Ended::Done => {}
                 Ended::TryAgain => return Ok(Ended::TryAgain),
                 other @ (Ended::NotFound | Ended::Refused) => ended = other,

@@ -169,7 +169,8 @@ async fn plg_01_a_long_reason_is_shortened_in_the_list_and_whole_in_the_bundles_
     let shown = waybill(&host, &["partner", "show", "acme"]).await?;
     shown.says(0, &["its end. Fix it, then run: ", command]);
     let times = |said: &str| said.matches("waybill partner resume").count();
-    assert_eq!((times(&listed.said), times(&shown.said)), (1, 1), "{}\n{}", listed.said, shown.said);
+    // `partner show` has the destination, and then its bundle.
+    assert_eq!((times(&listed.said), times(&shown.said)), (1, 2), "{}\n{}", listed.said, shown.said);
     assert!(stands(&host, "acme").await?.1.contains(&stored));
     Ok(())
 }

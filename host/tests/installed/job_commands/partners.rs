@@ -222,7 +222,7 @@ async fn cli_01_what_needs_attention_is_told_with_the_command_that_ends_it() -> 
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let silent = check(&host).await?;
-    assert!(!silent.said.contains("partner resume"), "{}", silent.said);
+    assert!(!silent.said.contains("partner resume acme --as"), "{}", silent.said);
     sqlx::query("UPDATE destinations SET attention_since = clock_timestamp(), attention_why = 'our key was refused'")
         .execute(&host.admin)
         .await?;

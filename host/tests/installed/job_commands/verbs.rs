@@ -65,6 +65,21 @@ async fn an_unknown_outcome_is_settled_or_resent_on_purpose_and_never_retried() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn later_jobs_pass_an_unknown_outcome_only_on_an_explicit_word() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.rule("acme", "in_order = true");
+    acme.collects("a.csv");
+    let _host = acme.host().await?;
+    acme.becomes(&acme.create("a"), "OutcomeUnknown").await?;
+    acme.create("b");
+    for option in ["--dry-run", "--reason late"] {
+        acme.run(&format!("waybill job give-up a {option}")).says(4, &["may have this file", "--anyway"]);
+    }
+    acme.run("waybill job give-up a --reason late --anyway").says(0, &["until you settle"]);
+    acme.becomes("b", "Completed").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn resume_says_what_the_jobs_wait_for_and_ends_only_the_wait_that_is_meant() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     let host = acme.host().await?;

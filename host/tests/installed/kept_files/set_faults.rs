@@ -134,7 +134,7 @@ async fn a_standing_order_completes_a_set_and_a_restore_holds_each_of_its_files(
     // A stranger's file is in the way, and the backup is made while the set waits.
     acme.server.put("/b-orders.csv", "theirs")?;
     let set = acme.create("b");
-    acme.until("waybill job explain b", "Have the partner remove the file").await?;
+    acme.until("waybill job explain b", "Once the file that is in the way is gone").await?;
     acme.server.collect("/b-orders.csv");
     acme.ok("waybill partner disable acme --reason backup");
     let orders = acme.replace("b", "--file-removed");
@@ -161,7 +161,7 @@ async fn a_standing_order_completes_a_set_and_a_restore_holds_each_of_its_files(
     // A person says that the partner has a whole set whose files are held. They stay kept, and none leaves.
     acme.server.put("/c-customers.csv", "theirs")?;
     let closed = acme.create("c");
-    acme.until("waybill job explain c", "Have the partner remove the file").await?;
+    acme.until("waybill job explain c", "Once the file that is in the way is gone").await?;
     acme.ok(&format!(
         "waybill database restored --reason backup; waybill job reconcile {closed} --outcome completed {DECIDED}"
     ));

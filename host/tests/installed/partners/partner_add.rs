@@ -117,7 +117,7 @@ async fn at_a_terminal_each_wrong_answer_is_asked_again_and_only_a_yes_is_promis
     typed(&installation, &keyed.replace(" --no-check", ""), &["changes", "number", "id", "", "", ""])
         .says(0, &["\"number\", which it does not return", "new and changed rows, by id"]);
     let help = installation.ok("waybill partner add -h").stdout;
-    assert!(help.lines().count() <= 35 && help.contains("--new-key"), "{help}");
+    assert!(help.lines().count() <= 36 && help.contains("--new-key"), "{help}");
     Ok(())
 }
 

@@ -72,3 +72,35 @@ async fn an_edit_cannot_take_its_period_from_a_scheduled_job() -> anyhow::Result
         .says(4, &["in no file"]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_refusal_of_one_copy_lets_no_row_leave_again_while_the_other_copy_stands() -> anyhow::Result<()> {
+    let acme =
+        ApiHost::of(payments(&[KEEPS, ANSWERS], "once", "keep_files = '1d'\napproval = true").await?, "").await?;
+    let approver = acme.client("anna --role approver");
+    let approve = async |key: &str| {
+        acme.tells(key, "job approve").await?;
+        let checksum =
+            acme.ok(&format!("waybill job explain {key} --json")).json()["recommended"]["action"]["checksum"].clone();
+        acme.ok(&format!(
+            "{} waybill job approve {key} --checksum {checksum} --reason right --wait",
+            approver.environment()
+        ));
+        anyhow::Ok(())
+    };
+    approve(&acme.create("a")).await?;
+    acme.ok("waybill job resend a --name second.csv --reason lost");
+    acme.until("waybill job preview a/resend-1", "This is a second copy").await?.omits(&["as in the last"]);
+    let refusal = format!("{} waybill job give-up a/resend-1 --dry-run", approver.environment());
+    acme.run(&refusal).says(0, &["would give the delivery up"]).omits(&["Held", "broke off"]);
+
+    // The copy has not left, but it may.
+    acme.server.put("/a.csv.ack", "NO a")?;
+    acme.until("waybill job explain a", "Send none of its rows again").await?.omits(&["job retry"]);
+    acme.run("waybill job retry a --reason mended").says(4, &["nothing was created"]);
+    acme.run("waybill row resend --job a --reason mended").says(4, &["OtherCopy", "a/resend-1", "--anyway"]);
+    acme.ok("waybill job cancel a/resend-1");
+    acme.run("waybill job retry a --reason mended").says(0, &["2 rows"]);
+    acme.run("waybill job explain a").says(0, &["waybill partner run acme"]);
+    Ok(())
+}

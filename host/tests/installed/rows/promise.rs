@@ -162,7 +162,7 @@ async fn a_set_that_is_given_up_returns_the_rows_of_the_parts_that_did_not_leave
     sql(&acme, "INSERT INTO source.payments VALUES (0), (3), (4), (5), (6)");
     acme.server.put("/b-2.csv", "a stranger's file")?;
     acme.create("b");
-    acme.tells("b", "remove the file that is in the way").await?.says(0, &["1 of 3 files"]);
+    acme.tells("b", "Once the file that is in the way is gone").await?.says(0, &["1 of 3 files"]);
     add(&acme, 7);
     acme.delivered("c").await?;
     assert_eq!([ids(&acme, "b-1"), ids(&acme, "c-1")], [vec![0, 3], vec![7]]);

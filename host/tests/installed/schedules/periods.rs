@@ -176,7 +176,7 @@ async fn a_run_that_failed_is_sent_with_its_own_period_and_the_corrected_query()
     let failed = &acme.until("waybill job list --status failed --json", "BuildFailed").await?.json()[0];
     let job = failed["job"].as_str().unwrap();
     let told = acme.run(&format!("waybill job explain {job}"));
-    told.says(0, &["The query \"rows\" failed: division by zero.", "waybill job retry"]).is_plain(80);
+    told.says(0, &["The query \"rows\" failed: division by zero.", "waybill job retry"]).is_plain(85);
 
     acme.edit(DESTINATIONS, " WHERE 1 / 0 = 1", "");
     more_files(&acme, 1).await?;

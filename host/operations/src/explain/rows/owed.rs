@@ -53,7 +53,12 @@ impl Record {
             .state_with_rows()
             .filter(|_| self.withholds_rows() && has_rows && self.job.status == Status::Completed)?
         {
-            FileState::Contradicted if self.is_refused() && !standing.is_some_and(|one| one.is_disputed) => {
+            // A refusal is known a moment before a look records it as a contradiction.
+            FileState::Contradicted | FileState::Delivered
+                if self.is_refused()
+                    && !standing.is_some_and(|one| one.is_disputed)
+                    && self.unrefused_copy.is_none() =>
+            {
                 Some(Action::ReleaseRows { job, destination })
             }
             FileState::RowsRefused if standing.is_some_and(|one| one.has_rows_to_release) => {
@@ -125,6 +130,13 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
         let action = Action::AnswerQuestion { tenant: job.tenant, destination: job.destination };
         return Some(Step::new(action, "Answer that question. The destination's details say what has changed."));
     }
+    if let Some(copy) = record.unrefused_copy.as_ref().filter(|_| record.is_refused() && record.problem.is_some()) {
+        let text = format!(
+            "The same file went to the partner as {copy}, which they have not refused. Send none of its rows again. Once they have accepted that copy, give this one up."
+        );
+        let is_open = record.problem.as_ref().is_some_and(|problem| problem.can_be_dismissed);
+        return is_open.then(|| Step::new(Action::Dismiss(job.into()), &text));
+    }
     let has = |why| rows.owed.counts.contains_key(&why);
     let give_up = Action::GiveUp { job: job.into(), has_rows: true };
     let list = Action::ListOwedRows { tenant: job.tenant, destination: job.destination };
@@ -139,8 +151,9 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
         || record.holds_up());
     match rows.owed.state? {
         FileState::RowsToFollow if !record.holds_up() => {
-            return Some(Step::elsewhere(
-                "Wait for the next file; `waybill partner run` sends one now. Do not send its rows another way: they would arrive twice.",
+            return Some(Step::new(
+                Action::RunNow { tenant: job.tenant, destination: job.destination },
+                "Wait for the next file, or send one now. Do not send its rows another way: they would arrive twice.",
             ));
         }
         FileState::Failed | FileState::Rejected if is_overtaken && has(WhyOwed::OnItsWay) => {

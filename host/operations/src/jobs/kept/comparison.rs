@@ -2,11 +2,12 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
+use waybill_rules::job::model::Job;
 use waybill_store::rows::of_job::AmountSum;
 use waybill_store::statements::{self, DeliveryTotals, Figures, FileComparison};
 use waybill_store::{Pool, StoreError};
 
+use crate::explain::Family;
 use crate::row_words::{money, sums_and_rows};
 use crate::words::{bounded, counted, grouped};
 
@@ -19,19 +20,41 @@ pub struct Comparison {
     pub total: Option<String>,
     /// How it compares, in sentences.
     pub sentences: Vec<String>,
-    /// Its rows or a sum are over twice the largest, or under half the smallest, of the earlier ones. A new currency counts too.
+    /// Its rows or a sum are over twice the largest, or under half the smallest, of the earlier ones. A new currency and a second copy count too.
     pub is_unusual: bool,
     #[serde(flatten)]
     pub files: FileComparison,
 }
 
 impl Comparison {
-    pub(in crate::jobs) async fn read(pool: &Pool, job: Uuid) -> Result<Self, StoreError> {
-        let files = statements::compare_with_last(pool, job, MOST_EARLIER).await?;
+    pub(in crate::jobs) async fn read(pool: &Pool, job: &Job) -> Result<Self, StoreError> {
+        let files = statements::compare_with_last(pool, job.id, MOST_EARLIER).await?;
         let earlier: Vec<_> = files.earlier.iter().map(|one: &DeliveryTotals| &one.figures).collect();
-        let (sentences, is_unusual) = compared(&files.own.figures, &earlier);
+        let (mut sentences, mut is_unusual) = compared(&files.own.figures, &earlier);
+        if let Some(warning) = warning(pool, job).await? {
+            // A copy is as large as the first file, which must not reassure anybody.
+            sentences = [warning].into_iter().chain(sentences.into_iter().filter(|_| is_unusual)).collect();
+            is_unusual = true;
+        }
         Ok(Self { total: sums_and_rows(files.own.figures.rows, &files.own.figures.sums), sentences, is_unusual, files })
     }
+}
+
+/// Says so if the partner has this content already or may have it, or if a rule has found the file too small.
+async fn warning(pool: &Pool, job: &Job) -> Result<Option<String>, StoreError> {
+    let conditions = waybill_store::job_conditions(pool, job.id).await?;
+    Ok(if let Some(first) = &conditions.resends {
+        Some(format!(
+            "This is a second copy. The partner has got the same file as {}.",
+            bounded(&first.delivery_key, 200)
+        ))
+    } else if let Some(why) = conditions.kept.and_then(|kept| kept.waits_because) {
+        Some(why)
+    } else if job.replaces.is_some() && Family::read(pool, job).await?.arrivals().any(|other| other.id != job.id) {
+        Some("This may be a second copy. An earlier file of this delivery may have reached the partner.".to_owned())
+    } else {
+        None
+    })
 }
 
 /// A figure as it is compared, and as it is shown. Only the shown one is exact.

@@ -142,7 +142,7 @@ pub async fn preview(
         None => Vec::new(),
     };
     let waits = job.status == Status::Queued && whole.is_some_and(|last| last.awaits_approval);
-    let comparison = if waits { Some(Comparison::read(pool, job.id).await?) } else { None };
+    let comparison = if waits { Some(Comparison::read(pool, &job).await?) } else { None };
     Ok(Previews { job: (&job).into(), left_out: kept.len() - files.len(), files, tables, comparison })
 }
 

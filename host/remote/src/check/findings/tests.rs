@@ -134,8 +134,8 @@ fn del_05_a_contract_that_counts_on_answers_sizes_or_times_is_held_against_what_
         (&answers(true), ANSWERED, &[]),
         // Without an agreed acknowledgment, its folder does not matter.
         (&answers(false), "publishes_whole = true", &[]),
-        (&silent, size, &["name_and_size_identify"]),
-        (&silent, time, &[]),
+        (&silent, size, &["looking", "name_and_size_identify"]),
+        (&silent, time, &["looking"]),
         (&timeless, time, &["time_proves_overwrite"]),
         (&timeless, size, &[]),
         (&timeless, &format!("{size}\n{time}"), &["time_proves_overwrite"]),

@@ -155,7 +155,7 @@ fn added(draft: &Draft, bundle: &Path, embedded: bool, is_checked: bool) -> Stri
     let embedded =
         if embedded || draft.query.as_ref().is_some_and(|query| query.is_embedded) { " --embedded" } else { "" };
     let of_tenant = if tenant.is_only { String::new() } else { format!(" --tenant {}", tenant.typed()) };
-    let mut next = vec![format!("waybill serve{embedded}    # a host that is running picks it up by itself")];
+    let mut next = vec![format!("waybill serve{embedded}    # a host that is running picks it up within seconds")];
     if !is_checked {
         let when = if draft.new_key.is_some() {
             "once they have installed the key"

@@ -81,7 +81,7 @@ impl QueryOptions {
     /// Returns a query that reads nothing, with which the database can be tried before the real one is known.
     pub fn ask_for_database(&mut self, prompt: Prompt, config: &Config) -> anyhow::Result<Query> {
         if self.from.is_none() && self.from_env.is_none() && self.from_file.is_none() {
-            let question = "Which database has the rows? (postgres://USER@HOST/NAME, mysql://…, or $NAME for a variable with that)";
+            let question = "Which database has the rows? (postgres://USER@HOST/NAME, mysql://…, $NAME for a variable with that, or `embedded`)";
             let parse = |text: &str| match text.strip_prefix('$') {
                 Some(variable) => Ok((None, Some(variable.to_owned()))),
                 None => Ok((Some(database_address(text)?), None)),
