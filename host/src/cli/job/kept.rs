@@ -73,7 +73,7 @@ pub(super) fn in_words(previews: &<PreviewKeptFile as Operation>::Answer) -> Str
 }
 
 fn compared(comparison: &Comparison) -> Option<String> {
-    let mut lines = Vec::from_iter(comparison.total.iter().map(|total| format!("Total: {total}")));
+    let mut lines: Vec<_> = comparison.total.iter().map(|total| format!("Total: {total}")).collect();
     lines.extend(comparison.sentences.iter().cloned());
     lines.extend(comparison.files.earlier.iter().map(|one| {
         let total = sums_and_rows(one.figures.rows, &one.figures.sums).unwrap_or_default();

@@ -39,13 +39,13 @@ async fn an_emptied_member_waits_although_the_set_has_hardly_shrunk() -> anyhow:
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_name_that_our_own_earlier_set_has_is_not_blamed_on_a_stranger() -> anyhow::Result<()> {
     let acme = with_set("").await?;
+    acme.edit(DESTINATIONS, "scope = []", "scope = ['week']");
     for member in ["few", "many"] {
-        // Both jobs are of one century.
-        acme.edit(MANIFEST, &format!("'{member}.csv'"), &format!("'{member}-{{date:%C}}.csv'"));
+        acme.edit(MANIFEST, &format!("'{member}.csv'"), &format!("'{member}-{{scope.week}}.csv'"));
     }
     let _host = acme.host().await?;
-    acme.delivered("monday").await?;
-    acme.create("tuesday");
+    acme.ok("waybill job create --destination acme --key monday --scope week=1 --wait");
+    acme.create("tuesday --scope week=1");
     acme.until("waybill job explain tuesday", "monday").await?.omits(&["Find out with the partner", "remove"]);
     acme.ok("waybill job explain tuesday/1").omits(&["Find out with the partner", "remove"]);
     Ok(())

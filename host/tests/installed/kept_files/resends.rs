@@ -63,7 +63,7 @@ async fn a_resend_has_the_same_bytes_and_number_and_overwrites_nothing() -> anyh
     assert_eq!(show(&acme, &acme.delivered("b").await?)["serial"], 8);
 
     let failed = acme.unsent("c").await?;
-    acme.run(&format!("waybill job resend {failed} --reason lost")).says(4, &["needs a replacement"]);
+    acme.run(&format!("waybill job resend {failed} --reason lost")).says(4, &["Retry a file that did not arrive"]);
     Ok(())
 }
 

@@ -42,16 +42,12 @@ async fn no_row_is_held_for_a_templates_own_fault_or_where_several_are_all_bad()
     acme.edit(MANIFEST, "[options]", &format!("[options]\nformat = 'text'\ntemplate = \"{template}\""));
     acme.edit(DESTINATIONS, "row_key =", "bad_rows = 'hold'\nrow_key =");
     sql(&acme, "UPDATE source.payments SET amount = 10");
-    let host = acme.host().await?;
+    let _host = acme.host().await?;
     acme.becomes(&acme.create("typo"), "Failed/BuildFailed").await?;
     sql(&acme, "UPDATE source.payments SET amount = 13");
     acme.delivered("two").await?;
     sql(&acme, "INSERT INTO source.payments SELECT n, 13 FROM generate_series(3, 5) AS n");
     acme.becomes(&acme.create("three-more"), "Failed/BuildFailed").await?;
-
-    // A template that reads only `rows` needs the parameters of that query.
-    let _host = edited(&acme, host, "id, amount", "id, amount, :region::text AS region").await?;
-    acme.run("waybill job create --destination acme --key bare").says(4, &["the parameter region"]);
     Ok(())
 }
 

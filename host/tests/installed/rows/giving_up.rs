@@ -94,13 +94,12 @@ async fn a_refusal_of_one_copy_lets_no_row_leave_again_while_the_other_copy_stan
     let refusal = format!("{} waybill job give-up a/resend-1 --dry-run", approver.environment());
     acme.run(&refusal).says(0, &["would give the delivery up"]).omits(&["Held", "broke off"]);
 
-    // The copy has not left, but it may.
+    approve("a/resend-1").await?;
     acme.server.put("/a.csv.ack", "NO a")?;
     acme.until("waybill job explain a", "Send none of its rows again").await?.omits(&["job retry"]);
     acme.run("waybill job retry a --reason mended").says(4, &["nothing was created"]);
     acme.run("waybill row resend --job a --reason mended").says(4, &["OtherCopy", "a/resend-1", "--anyway"]);
-    acme.ok("waybill job cancel a/resend-1");
-    acme.run("waybill job retry a --reason mended").says(0, &["2 rows"]);
+    acme.run("waybill row resend --job a --anyway --reason 'they have no copy'").says(0, &["2 rows"]);
     acme.run("waybill job explain a").says(0, &["waybill partner run acme"]);
     Ok(())
 }

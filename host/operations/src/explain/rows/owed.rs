@@ -130,19 +130,19 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
         let action = Action::AnswerQuestion { tenant: job.tenant, destination: job.destination };
         return Some(Step::new(action, "Answer that question. The destination's details say what has changed."));
     }
-    if let Some(copy) = record.unrefused_copy.as_ref().filter(|_| record.is_refused() && record.problem.is_some()) {
-        let text = format!(
-            "The same file went to the partner as {copy}, which they have not refused. Send none of its rows again. Once they have accepted that copy, give this one up."
-        );
-        let is_open = record.problem.as_ref().is_some_and(|problem| problem.can_be_dismissed);
-        return is_open.then(|| Step::new(Action::Dismiss(job.into()), &text));
-    }
     let has = |why| rows.owed.counts.contains_key(&why);
     let give_up = Action::GiveUp { job: job.into(), has_rows: true };
     let list = Action::ListOwedRows { tenant: job.tenant, destination: job.destination };
     let is_released = record.withholds_rows()
         && rows.queries.iter().any(|one| one.taken > 0)
         && !rows.queries.iter().any(|one| one.withholds_taken);
+    if let Some(copy) = record.unrefused_copy.as_ref().filter(|_| record.is_refused() && !is_released) {
+        let text = format!(
+            "The same file went to the partner as {copy}, which they have not refused. Send none of its rows again. Once they have accepted that copy, give this one up."
+        );
+        let is_open = record.problem.as_ref().is_some_and(|problem| problem.can_be_dismissed);
+        return is_open.then(|| Step::new(Action::Dismiss(job.into()), &text));
+    }
     // A replacement would bring none of its rows.
     let is_overtaken = !(rows.owed.counts.is_empty()
         || has(WhyOwed::Due)
