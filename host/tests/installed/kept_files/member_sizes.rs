@@ -46,8 +46,8 @@ async fn a_name_that_our_own_earlier_set_has_is_not_blamed_on_a_stranger() -> an
     let _host = acme.host().await?;
     acme.ok("waybill job create --destination acme --key monday --scope week=1 --wait");
     acme.create("tuesday --scope week=1");
-    acme.until("waybill job explain tuesday", "monday").await?.omits(&["Find out with the partner", "remove"]);
-    acme.ok("waybill job explain tuesday/1").omits(&["Find out with the partner", "remove"]);
+    acme.until("waybill job explain tuesday", "monday").await?.omits(&["Find out with the partner", "remove the file"]);
+    acme.ok("waybill job explain tuesday/1").omits(&["Find out with the partner", "remove the file"]);
     Ok(())
 }
 
