@@ -13,7 +13,7 @@ def main(url: str, token: str) -> None:
     named = {"destination": ["acme"], "partner": ["acme"], "message": []}
     for kind in ("job", "answer"):
         named[kind] = [one[kind] for one in client.get_httpx_client().get(f"/v1/{kind}s").json()["items"]]
-    queries = {"/v1/events": {"cursor": "start"}, "/v1/rows": {"key": ["2"]}}
+    queries: dict[str, dict[str, object]] = {"/v1/events": {"cursor": "start"}, "/v1/rows": {"key": ["2"]}}
 
     for path, methods in json.loads(Path("openapi.json").read_text())["paths"].items():
         if "get" not in methods:

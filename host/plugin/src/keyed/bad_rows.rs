@@ -58,8 +58,9 @@ impl<T, F: Future<Output = Result<T, CallError>>, B: Fn(VecDeque<Range<u64>>) ->
         // If several rows are bad and none is good, the fault is likelier in the builder or its settings.
         let are_at_fault = found.has_good_rows || count <= known + ALLOWED_WITHOUT_GOOD_ROWS;
         let are_left_out = matches!(rest, Some(Ok(_))) && are_at_fault;
-        // Named rows count as known next time, so a build that holds rows names no more than its share.
-        if are_at_fault && (found.is_complete || !holds) {
+        // Named rows count as known next time, so a build that holds rows names no more than its share. A few are named even
+        // without a good one, because nobody could mend them otherwise.
+        if (are_at_fault || count <= known + ALWAYS_ALLOWED) && (found.is_complete || !holds) {
             let named = self.named(&found.bad).await?;
             query.taker.note_bad_rows(&named, are_left_out).await.map_err(CallError::host)?;
         }

@@ -48,6 +48,8 @@ async fn no_row_is_held_for_a_templates_own_fault_or_where_several_are_all_bad()
     acme.delivered("two").await?;
     sql(&acme, "INSERT INTO source.payments SELECT n, 13 FROM generate_series(3, 5) AS n");
     acme.becomes(&acme.create("three-more"), "Failed/BuildFailed").await?;
+    let owed = acme.ok("waybill row owed acme --json").json();
+    assert_eq!(owed["rows"].as_array().unwrap().iter().filter(|row| row["why"] == "bad").count(), 5, "{owed}");
     Ok(())
 }
 

@@ -131,7 +131,7 @@ mod tests {
         let file = "     1NO\n".repeat(2000).into_bytes();
         for (chunk, reported) in [(Err(Failure::Stopped), Ok(())), (Ok(file), Err(Failure::Stopped))] {
             let answer = Answer::new(String::new(), 18_000, Box::new(move |_, _| chunk.clone()));
-            let findings = Findings::new(Box::new(move |_| reported.clone()));
+            let findings = Findings::new(Box::new(move |_| reported.clone()), Box::new(|_| Ok(())));
             assert_eq!(run::<Careless>(answer, &Settings::default(), findings), Err(Failure::Stopped));
         }
     }
