@@ -70,7 +70,8 @@ async function fitsEachScreen(page, name) {
     if (process.env.SCREENSHOTS)
       await page.screenshot({
         path: `${process.env.SCREENSHOTS}/${name}-${colorScheme}.png`,
-        fullPage: true,
+        // The README shows the day, and must fit on one screen.
+        fullPage: name !== 'day',
         caret: 'initial',
       });
     await accessible(page);
