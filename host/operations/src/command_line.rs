@@ -80,6 +80,9 @@ fn known_part(action: &Action) -> String {
     }
 }
 
+/// The placeholder for what becomes of the rows of a delivery that is given up.
+pub(crate) const ANY_ROWS_DECISION: &str = "OWED_OR_HELD_OR_WRITTEN-OFF";
+
 /// An input's option, and the placeholder for its value.
 const fn option(input: Input) -> (&'static str, &'static str) {
     match input {
@@ -97,7 +100,7 @@ const fn option(input: Input) -> (&'static str, &'static str) {
         Input::FileRemoved => ("--file-removed", ""),
         Input::Checksum => ("--checksum", "SHA256"),
         Input::FileOfSet => ("--file", "NAME"),
-        Input::Rows => ("--rows", "OWED_OR_HELD_OR_WRITTEN-OFF"),
+        Input::Rows => ("--rows", ANY_ROWS_DECISION),
         Input::Anyway => ("--anyway", ""),
         Input::Actor => ("--as", "YOU"),
     }

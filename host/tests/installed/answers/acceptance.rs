@@ -34,7 +34,7 @@ async fn the_banks_own_counts_and_its_blocks_decide_what_is_accepted() -> anyhow
 
     let counts = ["<GrpSts>PART</GrpSts>".to_owned(), count(1, "ACCP"), count(2, "PDNG"), count(1, "RJCT")].concat();
     let listed = "<TxInfAndSts><OrgnlEndToEndId>10</OrgnlEndToEndId><TxSts>RJCT</TxSts></TxInfAndSts>";
-    answered("pending", 10, &counts, listed).await?.says(0, &["1 of 4 accepted"]);
+    answered("pending", 10, &counts, listed).await?.says(0, &["1 of 4 accepted", "--rows written-off"]);
     acme.ok("waybill row find 11").omits(&["accepted it"]);
 
     // The bank counts two refusals and names one, so any of the other rows may be the second.
