@@ -437,6 +437,21 @@ ALTER TABLE content_digests ADD CONSTRAINT content_digests_pkey PRIMARY KEY (job
 CREATE INDEX ix_content_digests_digest ON content_digests USING btree (destination_id, digest);
 ALTER TABLE content_digests ADD CONSTRAINT content_digests_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
 
+-- The environment whose destinations this database takes. It is empty until somebody names one.
+CREATE TABLE database_environment (
+    -- Keeps the table to one row.
+    only_row boolean DEFAULT true NOT NULL,
+    -- What `waybill migrate --environment` was given.
+    name text NOT NULL,
+    -- When it got this name. A destination that was written later belongs to this environment.
+    named_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    CONSTRAINT database_environment_name_check CHECK ((name = ANY (ARRAY['development'::text, 'test'::text, 'staging'::text, 'production'::text]))),
+    CONSTRAINT database_environment_only_row_check CHECK (only_row)
+);
+ALTER TABLE database_environment ADD CONSTRAINT database_environment_pkey PRIMARY KEY (only_row);
+GRANT SELECT ON database_environment TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
 -- The one history that needs no acceptance. In any other, the installation is held until a person accepts it.
 CREATE TABLE database_origin (
     -- Keeps the table to one row.
@@ -573,6 +588,7 @@ CREATE TABLE destination_versions (
 );
 ALTER TABLE destination_versions ADD CONSTRAINT destination_versions_pkey PRIMARY KEY (destination_id, digest);
 CREATE UNIQUE INDEX uq_destination_versions_in_force ON destination_versions USING btree (destination_id) WHERE (in_force_since IS NOT NULL);
+CREATE TRIGGER forget_clashes AFTER UPDATE OF in_force_since ON destination_versions FOR EACH ROW WHEN (((old.in_force_since IS NULL) AND (new.in_force_since IS NOT NULL))) EXECUTE FUNCTION forget_clashes();
 ALTER TABLE destination_versions ADD CONSTRAINT destination_versions_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
 GRANT SELECT ON destination_versions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
@@ -644,6 +660,7 @@ CREATE INDEX ix_destinations_endpoint ON destinations USING btree (lower(endpoin
 CREATE INDEX ix_destinations_limiting ON destinations USING btree (lower(endpoint)) WHERE ((rules ?| '{endpoint_sessions,endpoint_rate}'::text[]) OR (one_session_until IS NOT NULL));
 CREATE TRIGGER announce_update AFTER UPDATE OF attention_since ON destinations FOR EACH ROW WHEN (((old.attention_since IS NULL) AND (new.attention_since IS NOT NULL))) EXECUTE FUNCTION announce_attention();
 CREATE TRIGGER begin_row_rules AFTER INSERT ON destinations FOR EACH ROW WHEN ((new.rules ? 'rows'::text)) EXECUTE FUNCTION follow_row_rules();
+CREATE TRIGGER end_retirement AFTER UPDATE OF enabled ON destinations FOR EACH ROW WHEN ((new.enabled AND (NOT old.enabled))) EXECUTE FUNCTION end_retirement();
 CREATE TRIGGER follow_counting AFTER INSERT OR UPDATE OF rules ON destinations FOR EACH ROW EXECUTE FUNCTION follow_counting();
 CREATE TRIGGER follow_row_rules AFTER UPDATE OF rules ON destinations FOR EACH ROW WHEN (((new.rules -> 'rows'::text) IS DISTINCT FROM (old.rules -> 'rows'::text))) EXECUTE FUNCTION follow_row_rules();
 CREATE TRIGGER follow_rules AFTER INSERT OR UPDATE OF rules ON destinations FOR EACH ROW EXECUTE FUNCTION follow_rules();
@@ -890,6 +907,8 @@ CREATE TRIGGER guard_partly_accepted_update BEFORE UPDATE OF status, publish_int
 CREATE TRIGGER guard_purged_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_purged();
 CREATE TRIGGER guard_purged_update BEFORE UPDATE ON export_jobs FOR EACH ROW WHEN ((old.purged_at IS NOT NULL)) EXECUTE FUNCTION guard_purged();
 CREATE TRIGGER guard_replacement BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_replacement();
+CREATE TRIGGER guard_retired_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN (((new.status = 'Queued'::text) AND ((new.member_of IS NULL) OR (new.replaces_job_id IS NOT NULL)))) EXECUTE FUNCTION guard_retired();
+CREATE TRIGGER guard_retired_move BEFORE UPDATE OF destination_id ON export_jobs FOR EACH ROW WHEN ((new.destination_id <> old.destination_id)) EXECUTE FUNCTION guard_retired();
 CREATE TRIGGER guard_rows BEFORE UPDATE OF status ON export_jobs FOR EACH ROW WHEN (((old.status = 'Running'::text) AND (new.status = 'Delivering'::text))) EXECUTE FUNCTION guard_rows();
 CREATE TRIGGER guard_update BEFORE UPDATE ON export_jobs FOR EACH ROW WHEN (((new.delivery_forgotten = old.delivery_forgotten) AND (new.purged_at IS NULL))) EXECUTE FUNCTION guard_export_jobs_update();
 CREATE TRIGGER hold_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.standing_order_id IS NOT NULL)) EXECUTE FUNCTION hold_standing_order();
@@ -1156,6 +1175,49 @@ ALTER TABLE job_answers ADD CONSTRAINT job_answers_answer_id_fkey FOREIGN KEY (a
 ALTER TABLE job_answers ADD CONSTRAINT job_answers_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
 GRANT SELECT ON job_answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
+
+-- What the journals have about publishes that the database has forgotten. No login reads it, because it has the secrets
+-- of records of rows.
+CREATE TABLE journal_lines (
+    -- The attempt that was cleared to publish. A request has an id of its own here.
+    attempt_id uuid NOT NULL,
+    -- publish, outcome, request, or a name that journal_row_parts has given.
+    part text NOT NULL,
+    -- Its job, which the database may have forgotten too.
+    job_id uuid NOT NULL,
+    -- The journal that has the line.
+    journal_id uuid NOT NULL,
+    -- For a publish: when it was cleared.
+    fenced_at timestamp with time zone,
+    -- What the database gave the host to write down.
+    content jsonb NOT NULL,
+    -- A line is removed 30 days later, unless a recovery has removed it.
+    handed_in_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- The delivery is on record again, or the request is in the audit.
+    is_returned boolean DEFAULT false NOT NULL,
+    -- For a returned publish: the record of rows is still not what it was then.
+    lacks_rows boolean DEFAULT false NOT NULL
+);
+ALTER TABLE journal_lines ADD CONSTRAINT journal_lines_pkey PRIMARY KEY (attempt_id, part);
+
+-- The journals of the hosts that deliver. After a restore, this list says which of them must be read.
+CREATE TABLE journals (
+    -- A data directory that was emptied has a journal with another id.
+    id uuid NOT NULL,
+    -- The machine and the data directory.
+    place text NOT NULL,
+    -- When its host last ran, to within ten seconds.
+    seen_at timestamp with time zone NOT NULL,
+    -- The database_history in which it was last read to its end.
+    handed_in_under text,
+    -- Where it ended then.
+    handed_in_up_to text,
+    -- It lacks a part that may be newer than the backup.
+    has_gap boolean DEFAULT false NOT NULL,
+    -- The last entry of the audit that was considered for it.
+    audit_copied_to bigint NOT NULL
+);
+ALTER TABLE journals ADD CONSTRAINT journals_pkey PRIMARY KEY (id);
 
 -- The file that a job has built or sends again. The row outlives the content.
 CREATE TABLE kept_files (
@@ -1519,6 +1581,22 @@ CREATE UNIQUE INDEX uq_problems_open ON problems USING btree (tenant_id, deliver
 GRANT SELECT ON problems TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
+-- Whether the queries of a destination can run, as their databases said after its latest change.
+CREATE TABLE query_checks (
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- The version that was checked. The row counts only while that is in force.
+    digest text NOT NULL,
+    -- Why a query cannot run. Null once all of them could.
+    fault text,
+    -- False if the fault is only that a database could not be asked.
+    is_certain boolean NOT NULL
+);
+ALTER TABLE query_checks ADD CONSTRAINT query_checks_pkey PRIMARY KEY (destination_id);
+ALTER TABLE query_checks ADD CONSTRAINT query_checks_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+GRANT SELECT ON query_checks TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
 -- The words by which a partner can name a job that has passed cutoff 2. Only destinations with answers or
 -- acknowledgments have them.
 CREATE TABLE quotes (
@@ -1540,6 +1618,18 @@ CREATE INDEX ix_quotes_word ON quotes USING btree (destination_id, quote, author
 ALTER TABLE quotes ADD CONSTRAINT quotes_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
 GRANT SELECT ON quotes TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
+
+-- The accepted losses whose publishes have all returned from the journals.
+CREATE TABLE recovered_losses (
+    -- The acceptance.
+    loss_id bigint NOT NULL,
+    -- The destinations whose records of rows go on once their answers are read, if each answer fits a delivery.
+    awaits_answers uuid[] NOT NULL,
+    -- Some record of rows has needed a person all the same.
+    is_in_doubt boolean NOT NULL
+);
+ALTER TABLE recovered_losses ADD CONSTRAINT recovered_losses_pkey PRIMARY KEY (loss_id);
+ALTER TABLE recovered_losses ADD CONSTRAINT recovered_losses_loss_id_fkey FOREIGN KEY (loss_id) REFERENCES accepted_losses(id);
 
 -- The positions of schedules that are no longer in force, for the schedule that continues them.
 CREATE TABLE removed_schedules (
@@ -1594,6 +1684,23 @@ ALTER TABLE restores ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE restores ADD CONSTRAINT restores_pkey PRIMARY KEY (id);
 GRANT INSERT (statement, declared_by) ON restores TO waybill_corrector;
 GRANT SELECT ON restores TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- The disabled destinations that are retired, with what is needed to undo that. The audit says who retired each, when
+-- and why.
+CREATE TABLE retirements (
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- The chains in removed_schedules that the retirement has closed.
+    chains uuid[] NOT NULL,
+    -- The definitions of the schedules that the version in force has.
+    schedules jsonb,
+    -- The definition of the expected files that the version in force has.
+    expected jsonb
+);
+ALTER TABLE retirements ADD CONSTRAINT retirements_pkey PRIMARY KEY (destination_id);
+ALTER TABLE retirements ADD CONSTRAINT retirements_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+GRANT SELECT ON retirements TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
 -- The row's position in it.
@@ -1718,6 +1825,7 @@ CREATE INDEX ix_row_batches_debts ON row_batches USING btree (record_id) WHERE h
 CREATE INDEX ix_row_batches_job ON row_batches USING btree (job_id) WHERE (job_id IS NOT NULL);
 CREATE INDEX ix_row_batches_order ON row_batches USING btree (record_id, id);
 CREATE INDEX ix_row_batches_revived ON row_batches USING btree (record_id, revived_at) WHERE (revived_at IS NOT NULL);
+CREATE INDEX ix_row_batches_skips ON row_batches USING btree (record_id, built_at) WHERE (kind = 'skip'::text);
 CREATE INDEX ix_row_batches_unsettled ON row_batches USING btree (record_id) WHERE (is_open OR (held <> applied));
 ALTER TABLE row_batches ADD CONSTRAINT row_batches_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
 ALTER TABLE row_batches ADD CONSTRAINT row_batches_record_id_fkey FOREIGN KEY (record_id) REFERENCES row_records(id);
@@ -1878,7 +1986,7 @@ CREATE TABLE schedules (
     name text NOT NULL,
     -- As in the destination's rules.
     definition jsonb NOT NULL,
-    -- When its times were last changed. Nothing before it is due.
+    -- When its times were last changed, or the time of a run that is left out. Nothing before it is due.
     since timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     -- The last one that was dealt with, where the next period begins.
     last_occurrence timestamp with time zone,
@@ -1898,7 +2006,11 @@ CREATE TABLE schedules (
     -- record.
     first_start timestamp with time zone,
     -- When the chain last came back from removed_schedules. A rename does not count.
-    returned_at timestamp with time zone
+    returned_at timestamp with time zone,
+    -- Says which run was last left out under the version in force, and why.
+    left_out text,
+    -- Set if the schedule's own times give several runs one name. It needs a person until another version is in force.
+    repeated_clash text
 );
 ALTER TABLE schedules ADD CONSTRAINT schedules_chain_key UNIQUE (chain);
 ALTER TABLE schedules ADD CONSTRAINT schedules_pkey PRIMARY KEY (destination_id, name);
@@ -2405,10 +2517,27 @@ CREATE VIEW open_concerns AS
             unclear_answers.job_id,
             unclear_answers.subject
            FROM unclear_answers) concern
-  WHERE ((concern.kind <> 'order_blocked'::text) OR (NOT (EXISTS ( SELECT
+  WHERE (((concern.kind <> 'order_blocked'::text) OR (NOT (EXISTS ( SELECT
            FROM export_jobs job,
             LATERAL standing_order_outlook(job.*) outlook(standing_order, verdict)
-          WHERE ((job.id = concern.job_id) AND (outlook.verdict = 'due'::text))))))
+          WHERE ((job.id = concern.job_id) AND (outlook.verdict = 'due'::text)))))) AND (NOT ((concern.kind = ANY (ARRAY['order_blocked'::text, 'serial_held'::text, 'standing_order_held'::text, 'rows_held'::text, 'unknown_file'::text])) AND is_retired(concern.destination_id))))
+UNION ALL
+ SELECT 'retired_owes'::text AS kind,
+    retirement_concerns.destination AS destination_id,
+    NULL::uuid AS job_id,
+    retirement_concerns.subject,
+    retirement_concerns.why,
+    NULL::uuid AS answer_id
+   FROM retirement_concerns() retirement_concerns(destination, subject, why)
+UNION ALL
+ SELECT 'schedule_stuck'::text AS kind,
+    schedules.destination_id,
+    NULL::uuid AS job_id,
+    schedules.name AS subject,
+    schedules.repeated_clash AS why,
+    NULL::uuid AS answer_id
+   FROM schedules
+  WHERE (schedules.repeated_clash IS NOT NULL)
 UNION ALL
  SELECT long_name_waits.kind,
     long_name_waits.destination_id,
@@ -2427,6 +2556,7 @@ UNION ALL
           WHERE (answers.id = answer_troubles.answer_id)) AS why,
     answer_troubles.answer_id
    FROM answer_troubles
+  WHERE ((answer_troubles.kind <> 'answers_not_fetched'::text) OR (NOT is_retired(answer_troubles.destination_id)) OR ((awaited_answers(answer_troubles.destination_id)).files > 0))
 UNION ALL
  SELECT row_findings.kind,
     row_findings.destination AS destination_id,
@@ -2974,15 +3104,7 @@ CREATE FUNCTION public.announce_job() RETURNS trigger
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
 BEGIN
-    PERFORM announce(
-        CASE WHEN NEW.status IN ('Queued', 'Running', 'Delivering') THEN 'job.' || lower(NEW.status)
-             WHEN NEW.status = 'OutcomeUnknown' THEN 'job.outcome_unknown'
-             ELSE 'job.ended' END,
-        NEW.tenant_id, NEW.destination_id, NEW.id,
-        jsonb_strip_nulls(jsonb_build_object(
-            'status', NEW.status, 'failure_reason', NEW.failure_reason, 'delivery_key', NEW.delivery_key,
-            'member_of', NEW.member_of, 'resends', NEW.resends,
-            'awaits_standing_order', CASE WHEN NEW.status = 'Failed' THEN awaits_standing_order(NEW) END)));
+    PERFORM announce_state(NEW);
     RETURN NULL;
 END $$;
 
@@ -3037,6 +3159,23 @@ BEGIN
     PERFORM announce_wait_for_approval(NEW.id);
     RETURN NULL;
 END $$;
+
+-- Writes the event for the state that a job has.
+CREATE FUNCTION public.announce_state(job public.export_jobs) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    PERFORM announce(
+        CASE WHEN job.status IN ('Queued', 'Running', 'Delivering') THEN 'job.' || lower(job.status)
+             WHEN job.status = 'OutcomeUnknown' THEN 'job.outcome_unknown'
+             ELSE 'job.ended' END,
+        job.tenant_id, job.destination_id, job.id,
+        jsonb_strip_nulls(jsonb_build_object(
+            'status', job.status, 'failure_reason', job.failure_reason, 'delivery_key', job.delivery_key,
+            'member_of', job.member_of, 'resends', job.resends,
+            'awaits_standing_order', CASE WHEN job.status = 'Failed' THEN awaits_standing_order(job) END)));
+END $$;
+REVOKE ALL ON FUNCTION announce_state(job export_jobs) FROM PUBLIC;
 
 -- Announces a job if its file needs an approval.
 CREATE FUNCTION public.announce_wait_for_approval(named uuid) RETURNS void
@@ -3102,6 +3241,16 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION answer_question(destination uuid, asked text, is_yes boolean, person text, why text) FROM PUBLIC;
 GRANT ALL ON FUNCTION answer_question TO waybill_api;
+
+-- The answers that were fetched since the latest restore, and fit no delivery.
+CREATE FUNCTION public.answers_about_forgotten_files(destination uuid) RETURNS SETOF text
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT name FROM answers
+    WHERE destination_id = destination AND needs_person AND listed_at > last_acceptance()
+      AND EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id AND why_untied = 'fits_none')
+$$;
+REVOKE ALL ON FUNCTION answers_about_forgotten_files(destination uuid) FROM PUBLIC;
 
 -- Brings is_current in line with held, for at most 16,384 rows of a batch.
 CREATE FUNCTION public.apply_row_batch(batch public.row_batches) RETURNS void
@@ -3281,6 +3430,24 @@ BEGIN
         SELECT actor FROM job JOIN audit ON audit.tenant_id = own.tenant_id AND audit.target = job.id::text AND audit.action = 'edit');
 END $$;
 REVOKE ALL ON FUNCTION authors_of(own export_jobs) FROM PUBLIC;
+
+-- How many delivered files the partner may still answer within the agreed time, and when the last of those times ends.
+CREATE FUNCTION public.awaited_answers(destination uuid, OUT files bigint, OUT until timestamp with time zone) RETURNS record
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    SELECT count(DISTINCT job_id), max(ends_at) INTO files, until
+    FROM (SELECT sent.job_id, sent.authorized_at + period AS ends_at
+          FROM public.destinations, make_interval(secs => (rules #>> '{answers,period_seconds}')::float8) AS period, public.quotes AS sent
+          WHERE destinations.id = destination AND sent.destination_id = destination AND sent.kind = 'key'
+            AND sent.authorized_at > statement_timestamp() - period
+            AND NOT EXISTS (SELECT FROM public.job_answers
+                            WHERE job_id = sent.job_id AND result <> 'received' AND (result = 'refused' OR pending_rows = 0))
+          UNION ALL
+          SELECT job_id, looks.until FROM public.looks
+          WHERE ended_at IS NULL AND destination_id = destination AND purpose = 'acknowledgment' AND looks.until > statement_timestamp()) AS awaited
+    WHERE (SELECT status FROM public.export_jobs WHERE id = job_id) = 'Completed';
+END $$;
 
 -- True if a kept file must not leave before a person has approved it.
 CREATE FUNCTION public.awaits_approval(kept public.kept_files) RETURNS boolean
@@ -3734,7 +3901,8 @@ BEGIN
     SELECT id FROM destinations WHERE id = ANY (served) AND NOT EXISTS (SELECT FROM answer_folders WHERE destination_id = id) ON CONFLICT DO NOTHING;
     SELECT folder.destination_id, coalesce(requested_at > tried_at, requested_at IS NOT NULL) INTO destination, was_requested
     FROM unnest(served, digests) AS own (id, digest)
-    JOIN destinations ON destinations.id = own.id AND rules #>> '{answers,digest}' = own.digest AND enabled AND attention_since IS NULL
+    JOIN destinations ON destinations.id = own.id AND rules #>> '{answers,digest}' = own.digest
+                         AND (enabled OR is_retired(own.id)) AND attention_since IS NULL
     JOIN answer_folders AS folder ON folder.destination_id = own.id
     WHERE coalesce(expires_at < clock_timestamp(), true)
       AND (tried_at IS NULL OR requested_at > tried_at OR destinations.updated_at > tried_at
@@ -3950,6 +4118,29 @@ END $$;
 REVOKE ALL ON FUNCTION compare_with_last(named uuid, most integer) FROM PUBLIC;
 GRANT ALL ON FUNCTION compare_with_last TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
+
+-- After a recovery, lets a record of rows go on once the partner's answers are read, unless one is about a file that no
+-- journal had.
+CREATE FUNCTION public.confirm_answered_records() RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    one record;
+BEGIN
+    FOR one IN
+        SELECT loss_id, destination, EXISTS (SELECT FROM answers_about_forgotten_files(destination)) AS is_contradicted
+        FROM recovered_losses JOIN accepted_losses AS accepted ON id = loss_id JOIN database_history() USING (system, timeline),
+             unnest(awaits_answers) AS destination JOIN answer_folders AS folder ON destination_id = destination
+        WHERE listed_at > accepted.recorded_at AND token IS NULL AND problem IS NULL AND coalesce(due_at < tried_at, true)
+          AND NOT EXISTS (SELECT FROM answers WHERE destination_id = destination AND read_at IS NULL)
+        FOR UPDATE OF recovered_losses SKIP LOCKED
+    LOOP
+        UPDATE recovered_losses SET awaits_answers = array_remove(awaits_answers, one.destination), is_in_doubt = is_in_doubt OR one.is_contradicted
+        WHERE loss_id = one.loss_id;
+        PERFORM trust_records(ARRAY[one.destination]) WHERE NOT one.is_contradicted;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION confirm_answered_records() FROM PUBLIC;
 
 -- Records a person's word that the records of a destination lack no row that has left. False during a hold.
 CREATE FUNCTION public.confirm_rows(destination uuid) RETURNS boolean
@@ -4550,6 +4741,44 @@ BEGIN
     RETURN NULL;
 END $$;
 
+-- Accepts the loss, and lets schedules, counters and records of rows go on. It returns the destinations whose answers
+-- are read first.
+CREATE FUNCTION public.end_hold_by_journals(person text, reason text) RETURNS uuid[]
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    here record := database_history();
+    published uuid[] := ARRAY(SELECT DISTINCT destination FROM journaled_deliveries());
+    -- What is newer than the backup may have begun with a person's statement, of which only a later publish tells.
+    doubted uuid[] := ARRAY(
+        SELECT (content #>> '{own,job,destination_id}')::uuid FROM journal_lines WHERE lacks_rows AND fenced_at > last_acceptance()
+        UNION
+        SELECT destination_id FROM row_records
+        WHERE retired_at IS NULL AND send <> 'all'
+          AND (waited_before_restore(known_system, known_timeline) OR (known_system = 0 AND destination_id <> ALL (published))));
+    answered uuid[] := ARRAY(SELECT id FROM destinations WHERE rules ? 'answers' AND why_rows_wait(id) = 'restored' AND id <> ALL (doubted));
+    chains uuid[] := ARRAY(SELECT chain FROM schedules
+                           WHERE NOT waited_before_restore(known_system, known_timeline) AND (known_system <> 0 OR last_occurrence IS NOT NULL));
+BEGIN
+    -- By way of 0, the open periods are not put in doubt.
+    UPDATE schedules SET known_system = 0 WHERE chain = ANY (chains);
+    UPDATE schedules SET known_system = here.system, known_timeline = here.timeline WHERE chain = ANY (chains);
+    UPDATE removed_schedules SET known_system = here.system, known_timeline = here.timeline
+    WHERE known_system <> 0 AND NOT waited_before_restore(known_system, known_timeline);
+    UPDATE serial_numbers SET known_system = here.system, known_timeline = here.timeline
+    WHERE NOT waited_before_restore(known_system, known_timeline) AND (known_system <> 0 OR last IS NOT NULL);
+    PERFORM trust_records(ARRAY(SELECT DISTINCT destination_id FROM row_records WHERE destination_id <> ALL (doubted || answered)));
+    UPDATE answer_folders SET requested_at = clock_timestamp(), token = NULL, expires_at = NULL;
+    UPDATE recovered_losses SET awaits_answers = '{}';
+    WITH accepted AS (
+        INSERT INTO accepted_losses (system, timeline, fences_intact, statement, accepted_by, recorded_at)
+        VALUES (here.system, here.timeline, true, reason, person, clock_timestamp()) RETURNING id)
+    INSERT INTO recovered_losses SELECT id, answered, doubted <> '{}' FROM accepted;
+    DELETE FROM journal_lines;
+    RETURN answered;
+END $$;
+REVOKE ALL ON FUNCTION end_hold_by_journals(person text, reason text) FROM PUBLIC;
+
 -- Gives the turn back, and records the refusal if the server refused the login.
 CREATE FUNCTION public.end_login_turn(destination uuid, who uuid, presented bytea, refused jsonb) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER
@@ -4579,6 +4808,35 @@ BEGIN
     IF FOUND THEN
         PERFORM wake_job(job_id)
         FROM (SELECT job_id FROM name_waits WHERE destination_id = ended.destination_id AND name = ended.name ORDER BY due_at, job_id LIMIT 1) AS oldest;
+    END IF;
+    RETURN NULL;
+END $$;
+
+-- The time of the last publish that the restored database knows by itself. The backup is no older.
+CREATE FUNCTION public.end_of_backup() RETURNS timestamp with time zone
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT greatest(max(publish_intended_at), last_acceptance(), (SELECT min(installed_on) FROM _sqlx_migrations)) FROM export_jobs AS job
+    WHERE NOT EXISTS (SELECT FROM journal_lines WHERE attempt_id = job.attempt_id)
+      -- A host may have published after a restore that nobody had noticed yet.
+      AND publish_intended_at < (SELECT coalesce(min(fenced_at), 'infinity') FROM journal_lines WHERE fenced_at > last_acceptance())
+$$;
+REVOKE ALL ON FUNCTION end_of_backup() FROM PUBLIC;
+
+-- Gives a destination that is enabled again its schedules and expected files back. Each schedule goes on where its last
+-- period ended.
+CREATE FUNCTION public.end_retirement() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    ended retirements;
+BEGIN
+    DELETE FROM retirements WHERE destination_id = NEW.id RETURNING * INTO ended;
+    IF FOUND THEN
+        UPDATE removed_schedules SET closed = false WHERE chain = ANY (ended.chains);
+        PERFORM follow_schedules(NEW.id, ended.schedules);
+        PERFORM follow_expected_files(NEW.id, ended.expected);
     END IF;
     RETURN NULL;
 END $$;
@@ -4990,6 +5248,16 @@ $$;
 REVOKE ALL ON FUNCTION finish_balance(named bigint) FROM PUBLIC;
 GRANT ALL ON FUNCTION finish_balance TO waybill_worker;
 
+-- Records that a journal was read to its end.
+CREATE FUNCTION public.finish_handover(journal uuid, history text, its_end text, gap boolean) RETURNS void
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    UPDATE journals SET handed_in_under = history, handed_in_up_to = its_end, has_gap = gap WHERE id = journal
+$$;
+REVOKE ALL ON FUNCTION finish_handover(journal uuid, history text, its_end text, gap boolean) FROM PUBLIC;
+GRANT ALL ON FUNCTION finish_handover TO waybill_corrector, waybill_worker;
+
 -- Ends a reading, so that its findings count. False if another reading has begun.
 CREATE FUNCTION public.finish_reading(of_answer uuid, token uuid, ended_as text, why text, digest bytea, signer text, decrypted boolean) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER
@@ -5125,7 +5393,8 @@ CREATE FUNCTION public.follow_expected_files(destination uuid, wanted jsonb) RET
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
 BEGIN
-    IF wanted IS NULL THEN
+    UPDATE retirements SET expected = wanted WHERE destination_id = destination;
+    IF FOUND OR wanted IS NULL THEN
         DELETE FROM expected_files WHERE destination_id = destination;
         RETURN;
     END IF;
@@ -5215,7 +5484,8 @@ BEGIN
     RETURN NULL;
 END $$;
 
--- Makes these the schedules of a destination. Each continues the chain of periods that it has or inherits.
+-- Makes these the schedules of a destination. Each continues the chain of periods that it has or inherits. A retired
+-- destination gets them when it is resumed.
 CREATE FUNCTION public.follow_schedules(destination uuid, definitions jsonb) RETURNS void
     LANGUAGE plpgsql
     AS $$
@@ -5223,6 +5493,10 @@ DECLARE
     wanted record;
     former removed_schedules;
 BEGIN
+    UPDATE retirements SET schedules = definitions WHERE destination_id = destination;
+    IF FOUND THEN
+        RETURN;
+    END IF;
     -- A schedule that has lost its name or its scope counts as removed, until another one continues it below.
     WITH gone AS (
         DELETE FROM schedules AS known
@@ -5315,6 +5589,16 @@ BEGIN
        AND (public.set_of(later) IS NOT NULL OR public.set_of(earlier) IS NULL OR earlier.member_of IS NOT NULL);
 END $$;
 
+-- Another version may name its files differently, so the runs that are still to come are judged again.
+CREATE FUNCTION public.forget_clashes() RETURNS trigger
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    UPDATE public.schedules SET since = least(since, clock_timestamp()), left_out = NULL, repeated_clash = NULL
+    WHERE destination_id = NEW.destination_id AND (left_out IS NOT NULL OR since > clock_timestamp());
+    RETURN NULL;
+END $$;
+
 -- Removes the findings of a reading that did not come to its end.
 CREATE FUNCTION public.forget_findings(of_answer uuid) RETURNS void
     LANGUAGE plpgsql
@@ -5336,6 +5620,22 @@ BEGIN
     RETURN NULL;
 END $$;
 REVOKE ALL ON FUNCTION forget_refused_login() FROM PUBLIC;
+
+-- Those of these publishes of which the backup lacks the fence or the outcome, and those of these requests that it
+-- lacks.
+CREATE FUNCTION public.forgotten_attempts(jobs uuid[], attempts uuid[], fences timestamp with time zone[]) RETURNS uuid[]
+    LANGUAGE sql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    SELECT ARRAY(
+        SELECT attempt FROM unnest(jobs, attempts, fences) AS one (job, attempt, fenced)
+        WHERE fenced > (SELECT last_acceptance())
+          AND NOT EXISTS (SELECT FROM audit WHERE recorded_at = fenced AND origin IS NOT NULL AND request_line_id(id, recorded_at) = attempt OFFSET 0)
+          AND (EXISTS (SELECT FROM journal_lines WHERE attempt_id = attempt)
+               OR (SELECT attempt_id = attempt AND publish_intended_at IS NOT NULL AND status <> 'Delivering' FROM export_jobs WHERE id = job) IS NOT TRUE))
+$$;
+REVOKE ALL ON FUNCTION forgotten_attempts(jobs uuid[], attempts uuid[], fences timestamp with time zone[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION forgotten_attempts TO waybill_corrector, waybill_worker;
 
 -- The record that a query had when it last delivered to the present receiver, from this source if one is named.
 CREATE FUNCTION public.former_record(known public.row_records, source text) RETURNS integer
@@ -5596,6 +5896,17 @@ BEGIN
     RETURN NEW;
 END $$;
 
+-- Refuses to queue a job for a retired destination. The files of a set that is being built are no new jobs.
+CREATE FUNCTION public.guard_retired() RETURNS trigger
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    IF public.is_retired(NEW.destination_id) THEN
+        RAISE EXCEPTION 'the destination is retired, and takes no new jobs' USING ERRCODE = 'WB020';
+    END IF;
+    RETURN NEW;
+END $$;
+
 -- Refuses cutoff 2 for a file whose rows the record has not given to it, or has taken from it since.
 CREATE FUNCTION public.guard_rows() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER
@@ -5627,6 +5938,29 @@ BEGIN
     END IF;
     RETURN NEW;
 END $$;
+
+-- Stores lines of a journal during a hold.
+CREATE FUNCTION public.hand_in_lines(journal uuid, lines text[]) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    line record;
+BEGIN
+    FOR line IN
+        SELECT one.* FROM unnest(lines) AS written, jsonb_to_record(written::jsonb) AS one (job uuid, attempt uuid, part text, at timestamptz, content jsonb)
+        WHERE installation_is_held()
+    LOOP
+        IF line.part = 'witness' THEN
+            PERFORM present_witness(line.job, line.attempt, line.at);
+        ELSE
+            INSERT INTO journal_lines (attempt_id, part, job_id, journal_id, fenced_at, content)
+            VALUES (line.attempt, line.part, line.job, journal, CASE line.part WHEN 'publish' THEN line.at END, line.content) ON CONFLICT DO NOTHING;
+        END IF;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION hand_in_lines(journal uuid, lines text[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION hand_in_lines TO waybill_corrector, waybill_worker;
 
 -- True of a partly accepted job until a person has dismissed the problem, or nothing is disputed and each refused row
 -- was released or has left again.
@@ -5972,6 +6306,14 @@ REVOKE ALL ON FUNCTION is_owed(key deliveries) FROM PUBLIC;
 GRANT ALL ON FUNCTION is_owed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
+-- True from a destination's retirement until it is enabled again.
+CREATE FUNCTION public.is_retired(destination uuid) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM public.retirements WHERE destination_id = destination);
+END $$;
+
 -- True of two spellings of one name, such as Ada.Byron and ada_byron@example.com.
 CREATE FUNCTION public.is_same_person(one text, other text) RETURNS boolean
     LANGUAGE sql STABLE
@@ -6159,6 +6501,231 @@ BEGIN
     SELECT key, coalesce(array_agg(job ORDER BY job) FILTER (WHERE NOT was_refused), array_agg(job ORDER BY job)) FROM carried GROUP BY key;
 END $$;
 REVOKE ALL ON FUNCTION jobs_with_rows(digests uuid[]) FROM PUBLIC;
+
+-- The batches whose rows are in a job's file.
+CREATE FUNCTION public.journal_batches(job public.export_jobs) RETURNS jsonb[]
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN ARRAY(
+        SELECT jsonb_build_object(
+            'batch', own,
+            'record', (SELECT one FROM row_records AS one WHERE id = own.record_id),
+            'last_skip', (SELECT max(built_at) FROM row_batches WHERE record_id = own.record_id AND kind = 'skip'),
+            'parts', ARRAY(SELECT part FROM journal_row_parts(job.id) WHERE batch = own.id),
+            'files', ARRAY(SELECT one FROM row_files AS one WHERE batch_id = own.id),
+            -- A query with a period would not find these rows again. Some of them are enough to keep the delivery from being green.
+            'debts', ARRAY(SELECT jsonb_build_array(key, digest) FROM row_debts WHERE own.has_debts AND batch_id = own.id LIMIT 16384))
+        FROM rows_carried_by(job) AS carried, LATERAL (SELECT * FROM row_batches WHERE id = carried.batch_id OFFSET 0) AS own);
+END $$;
+REVOKE ALL ON FUNCTION journal_batches(job export_jobs) FROM PUBLIC;
+
+-- What a host writes to its journal at the publish fence. fence is the detail of that event.
+CREATE FUNCTION public.journal_entry(named uuid, fence jsonb) RETURNS text
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    own export_jobs;
+    relatives jsonb[] := '{}';
+    batches jsonb[] := '{}';
+BEGIN
+    SELECT * INTO own FROM export_jobs WHERE id = named;
+    IF own.replaces_job_id IS NOT NULL OR own.member_of IS NOT NULL THEN
+        relatives := ARRAY(
+            SELECT journal_job(job) FROM export_jobs AS job
+            WHERE tenant_id = own.tenant_id AND id <> named AND delivery_key = ANY (ARRAY[own.delivery_key, owed_key(own)] || ARRAY(
+                -- The first file of a set says which others must follow.
+                SELECT delivery_key FROM export_jobs WHERE member_of = own.member_of AND own.delivery_key LIKE '%/1'))
+            ORDER BY member_of NULLS FIRST, created_at);
+    END IF;
+    IF own.resends IS NULL AND EXISTS (SELECT FROM row_records WHERE destination_id = own.destination_id) THEN
+        batches := journal_batches(own);
+    END IF;
+    RETURN jsonb_build_object(
+        'own', journal_job(own), 'fence', fence, 'relatives', relatives, 'batches', batches,
+        -- If no journal has this earlier delivery, then a journal is missing.
+        'earlier', (SELECT jsonb_build_object('attempt', attempt_id, 'at', publish_intended_at, 'key', delivery_key, 'by', claimed_by)
+                    FROM (SELECT * FROM export_jobs WHERE destination_id = own.destination_id AND created_at < own.created_at
+                          ORDER BY created_at DESC LIMIT 10) AS recent
+                    WHERE status = 'Completed' AND publish_intended_at IS NOT NULL LIMIT 1))::text;
+END $$;
+REVOKE ALL ON FUNCTION journal_entry(named uuid, fence jsonb) FROM PUBLIC;
+GRANT ALL ON FUNCTION journal_entry TO waybill_worker;
+
+-- A job with the rows of other tables that belong to it, but without the content of its file.
+CREATE FUNCTION public.journal_job(job public.export_jobs) RETURNS jsonb
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    delivery deliveries;
+    kept kept_files;
+    written jsonb;
+BEGIN
+    SELECT * INTO delivery FROM deliveries WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key;
+    SELECT * INTO kept FROM kept_files WHERE job_id = job.id;
+    written := jsonb_build_object(
+        'job', job,
+        'delivery', delivery,
+        'events', ARRAY(SELECT one FROM export_attempt_events AS one WHERE job_id = job.id AND attempt_id = job.attempt_id ORDER BY id),
+        'name', (SELECT one FROM final_name_uses AS one WHERE job_id = job.id),
+        'turn', (SELECT one FROM turns AS one WHERE original_job_id = job.id),
+        'content', (SELECT one FROM content_digests AS one WHERE job_id = job.id),
+        'reference', (SELECT reference FROM file_references WHERE destination_id = job.destination_id AND sha256 = job.expected_file_sha256));
+    IF job.status <> 'Delivering' THEN
+        written := written || jsonb_build_object(
+            'cancellations', ARRAY(SELECT one FROM cancellation_requests AS one WHERE tenant_id = job.tenant_id AND job_id = job.id));
+    END IF;
+    IF job.occurrence IS NOT NULL OR job.replaces_job_id IS NOT NULL THEN
+        written := written || coalesce((
+            SELECT jsonb_build_object('scheduled', bound, 'schedule', (
+                       SELECT jsonb_build_object('name', name, 'scope', definition -> 'scope', 'first_start', first_start,
+                                                 'definition', sha256(convert_to(definition::text, 'UTF8')))
+                       FROM schedules WHERE chain = bound.chain))
+            FROM scheduled_jobs AS bound WHERE job_id = job.id), '{}');
+    END IF;
+    IF coalesce(kept.upload_id, delivery.upload_id) IS NOT NULL THEN
+        written := written || jsonb_build_object(
+            'kept', kept,
+            'sizes', (SELECT sizes FROM member_sizes WHERE job_id = job.id),
+            'uploads', ARRAY(SELECT one FROM uploads AS one
+                             WHERE id = ANY (ARRAY[delivery.upload_id, kept.upload_id, kept.clear_upload_id, kept.rows_upload_id])));
+    END IF;
+    RETURN written;
+END $$;
+REVOKE ALL ON FUNCTION journal_job(job export_jobs) FROM PUBLIC;
+
+-- The next lines that a journal takes from the audit, and the last entry that was considered.
+CREATE FUNCTION public.journal_requests(journal uuid, OUT last_id bigint, OUT requests jsonb) RETURNS record
+    LANGUAGE sql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $_$
+    SELECT max(entry.id), coalesce(jsonb_agg(jsonb_build_object(
+               'job', coalesce(job.id, line), 'attempt', line, 'part', 'request', 'at', recorded_at,
+               'content', jsonb_build_object('entry', entry, 'destination', destination.id, 'key', job.delivery_key)) ORDER BY entry.id)
+           FILTER (WHERE origin IS NOT NULL AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore') AND CASE
+               WHEN action IN ('job.create', 'job.send_file') THEN job.id IS NOT NULL AND job.publish_intended_at IS NULL
+               WHEN action = 'job.cancel' THEN coalesce(job.cancellation_request_id, job.stop_request_id) IS NOT NULL
+               WHEN action = 'job.edit' THEN job.version > 1
+               WHEN action IN ('row.skip', 'row.decide') THEN outcome IS NULL OR EXISTS (
+                   SELECT FROM row_records AS known JOIN row_batches ON record_id = known.id
+                   WHERE destination_id = destination.id AND kind = 'skip' AND built_at > recorded_at)
+               WHEN action IN ('destination.pause', 'destination.retire') THEN NOT destination.enabled
+               WHEN action = 'destination.enable' THEN destination.enabled
+               ELSE action IN ('job.cancel_many', 'job.give_up', 'job.dismiss', 'job.correct', 'job.reconcile', 'row.release',
+                               'destination.state_serial', 'schedule.skip_period', 'token.revoke') END), '[]')
+    FROM (SELECT * FROM audit WHERE id > (SELECT audit_copied_to FROM journals WHERE id = journal) ORDER BY id LIMIT 5000) AS entry
+    CROSS JOIN request_line_id(entry.id, recorded_at) AS line
+    CROSS JOIN CAST(CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target END AS uuid) AS subject
+    LEFT JOIN export_jobs AS job ON job.id = subject
+    LEFT JOIN LATERAL (SELECT id, enabled FROM destinations AS one
+                       WHERE id = coalesce(job.destination_id, subject) OR (tenant_id, one.name) = (entry.tenant_id, target) LIMIT 1) AS destination ON true
+    -- By then the entries before it have committed, and most requests have ended.
+    WHERE recorded_at < statement_timestamp() - interval '1 second'
+$_$;
+REVOKE ALL ON FUNCTION journal_requests(journal uuid, OUT last_id bigint, OUT requests jsonb) FROM PUBLIC;
+GRANT ALL ON FUNCTION journal_requests TO waybill_worker;
+
+-- Divides the rows of a job's file into parts of at most 16,384.
+CREATE FUNCTION public.journal_row_parts(named uuid) RETURNS TABLE(part text, batch bigint, chunk integer)
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    RETURN QUERY
+    SELECT format('rows %s %s', own.id, number), own.id, number
+    FROM export_jobs AS job, rows_carried_by(job) AS carried, LATERAL (SELECT * FROM row_batches WHERE id = carried.batch_id OFFSET 0) AS own,
+         generate_series(lower(carried.positions) >> 14, (least(upper(carried.positions), own.rows_read) - 1) >> 14) AS number
+    -- The rows of a resend are on record with the first delivery.
+    WHERE job.id = named AND job.resends IS NULL AND own.rows_taken > 0;
+END $$;
+REVOKE ALL ON FUNCTION journal_row_parts(named uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION journal_row_parts TO waybill_worker;
+
+-- One part of a file's rows, as JSON. A row takes 28 bytes: the digests of its key and its values, and its position.
+CREATE FUNCTION public.journal_rows(named uuid, batch bigint, chunk integer) RETURNS text
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    carried int4multirange := (SELECT positions FROM export_jobs AS job, rows_carried_by(job) WHERE id = named AND batch_id = batch);
+BEGIN
+    RETURN format('{"rows":"%s","amounts":[%s]}',
+        (SELECT replace(encode(string_agg(uuid_send(key) || int8send(coalesce(digest, 0)) || int4send(position), ''), 'base64'), E'\n', '')
+         FROM row_entries WHERE batch_id = batch AND position >> 14 = chunk AND position <@ carried),
+        (SELECT string_agg(format('[%s,"%s",%s]', position, amount, to_json(currency)), ',') FROM row_amounts
+         WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ carried));
+END $$;
+REVOKE ALL ON FUNCTION journal_rows(named uuid, batch bigint, chunk integer) FROM PUBLIC;
+GRANT ALL ON FUNCTION journal_rows TO waybill_worker;
+
+-- What the journals say was published in the time that the latest restore has lost. People's statements are compared
+-- with it.
+CREATE FUNCTION public.journaled_deliveries() RETURNS TABLE(attempt uuid, tenant uuid, destination uuid, key text, file text, has_arrived boolean, is_returned boolean, round integer, serial bigint, day date, schedule text, run timestamp with time zone)
+    LANGUAGE sql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    SELECT line.attempt_id, (first #>> '{job,tenant_id}')::uuid, (first #>> '{job,destination_id}')::uuid,
+           content #>> '{own,job,delivery_key}', content #>> '{own,job,expected_file_name}',
+           EXISTS (SELECT FROM journal_lines WHERE attempt_id = line.attempt_id AND part = 'outcome' AND content ->> 'status' = 'Completed'),
+           line.is_returned, (first #>> '{turn,round}')::integer, (first #>> '{turn,serial}')::bigint, (first #>> '{turn,day}')::date,
+           first #>> '{schedule,name}', (first #>> '{job,occurrence}')::timestamptz
+    FROM journal_lines AS line, coalesce(content #> '{relatives,0}', content -> 'own') AS first
+    -- A statement that follows an acceptance is still about the time before it.
+    WHERE part = 'publish' AND fenced_at > coalesce((
+        SELECT recorded_at FROM accepted_losses, database_history() AS here
+        WHERE job_id IS NULL AND (accepted_losses.system, accepted_losses.timeline) <> (here.system, here.timeline) ORDER BY id DESC LIMIT 1), '-infinity')
+    ORDER BY fenced_at
+$$;
+REVOKE ALL ON FUNCTION journaled_deliveries() FROM PUBLIC;
+GRANT ALL ON FUNCTION journaled_deliveries TO waybill_api, waybill_corrector;
+
+-- Reads what journal_rows has written.
+CREATE FUNCTION public.journaled_rows(content jsonb) RETURNS TABLE(key uuid, digest bigint, place integer)
+    LANGUAGE plpgsql IMMUTABLE
+    AS $$
+DECLARE
+    packed bytea := decode(content ->> 'rows', 'base64');
+BEGIN
+    RETURN QUERY
+    SELECT encode(substr(packed, start, 16), 'hex')::uuid, ('x' || encode(substr(packed, start + 16, 8), 'hex'))::bit(64)::bigint,
+           ('x' || encode(substr(packed, start + 24, 4), 'hex'))::bit(32)::integer
+    FROM generate_series(1, length(packed), 28) AS start;
+END $$;
+REVOKE ALL ON FUNCTION journaled_rows(content jsonb) FROM PUBLIC;
+
+-- The keys of deliveries that have arrived according to a journal, and of whose rows this record has none.
+CREATE FUNCTION public.journaled_without_rows(known public.row_records) RETURNS SETOF text
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT key FROM journaled_deliveries() JOIN journal_lines AS line ON attempt_id = attempt AND part = 'publish',
+         jsonb_array_elements(content -> 'batches') AS written
+    WHERE has_arrived AND (written #>> '{record,secret}')::bytea = known.secret AND NOT line.is_returned
+      -- A person may leave out the rows that the partner has refused, so one row on record is enough.
+      AND (SELECT NOT bool_or(EXISTS (SELECT FROM row_entries WHERE key = one.key AND is_current))
+           FROM journal_lines AS rows, journaled_rows(rows.content) AS one WHERE rows.attempt_id = attempt AND written -> 'parts' ? rows.part)
+$$;
+REVOKE ALL ON FUNCTION journaled_without_rows(known row_records) FROM PUBLIC;
+
+-- The hosts that may have published since the backup, and how their journals stand.
+CREATE FUNCTION public.journals_since(backup timestamp with time zone) RETURNS TABLE(place text, state text, seen_at timestamp with time zone, publishes bigint)
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT place,
+           CASE WHEN handed_in_under = here::text THEN CASE WHEN has_gap THEN 'has_gap' ELSE 'read' END
+                WHEN seen_at > backup - interval '1 minute' THEN 'missing' ELSE 'stopped_before' END,
+           seen_at, (SELECT count(*) FROM journal_lines WHERE journal_id = journals.id AND fenced_at > last_acceptance())
+    FROM journals, database_history() AS here
+    WHERE handed_in_under = here::text OR seen_at > backup - interval '30 days'
+      -- A journal that was missing at an earlier restore, and ever since, has been spoken of.
+      AND NOT EXISTS (SELECT FROM accepted_losses AS accepted
+                      WHERE job_id IS NULL AND NOT fences_intact AND recorded_at > seen_at
+                        AND handed_in_under IS DISTINCT FROM (accepted.system, accepted.timeline)::text)
+    UNION ALL
+    SELECT id, 'keeps_none', seen_at, 0 FROM hosts
+    WHERE version ~ '^0\.[0-3]\.' AND 'worker' = ANY (roles) AND coalesce(stopped_at, seen_at + interval '1 minute') > backup
+$$;
+REVOKE ALL ON FUNCTION journals_since(backup timestamp with time zone) FROM PUBLIC;
 
 -- Adds up what the answers say of a job, and announces a change.
 CREATE FUNCTION public.judge_answers(of_job uuid) RETURNS void
@@ -6490,6 +7057,11 @@ $$;
 REVOKE ALL ON FUNCTION knows_any_row(keys uuid[]) FROM PUBLIC;
 GRANT ALL ON FUNCTION knows_any_row TO waybill_api, waybill_worker;
 
+-- A person has spoken of whatever was lost before this time.
+CREATE FUNCTION public.last_acceptance() RETURNS timestamp with time zone
+    LANGUAGE sql STABLE
+    RETURN (SELECT COALESCE(max(accepted_losses.recorded_at), '-infinity'::timestamp with time zone) AS "coalesce" FROM public.accepted_losses WHERE (accepted_losses.job_id IS NULL));
+
 -- The sentence with which evidence against a job's outcome was last announced.
 CREATE FUNCTION public.latest_contradiction(job uuid) RETURNS text
     LANGUAGE sql STABLE SECURITY DEFINER
@@ -6499,6 +7071,22 @@ CREATE FUNCTION public.latest_contradiction(job uuid) RETURNS text
 $$;
 REVOKE ALL ON FUNCTION latest_contradiction(job uuid) FROM PUBLIC;
 GRANT ALL ON FUNCTION latest_contradiction TO waybill_api, waybill_recovery;
+
+-- Makes a run no longer due, for hosts of every release. False if the schedule has moved, or the caller's version is
+-- not in force.
+CREATE FUNCTION public.leave_out_run(of_chain uuid, own_version text, seen_since timestamp with time zone, previous timestamp with time zone, run timestamp with time zone, why text, repeated text) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    UPDATE schedules SET since = run, left_out = why, repeated_clash = coalesce(repeated_clash, repeated)
+    WHERE chain = of_chain AND since = seen_since AND last_occurrence = previous
+      AND EXISTS (SELECT FROM destination_versions
+                  WHERE destination_id = schedules.destination_id AND in_force_since IS NOT NULL AND digest = own_version);
+    RETURN FOUND;
+END $$;
+REVOKE ALL ON FUNCTION leave_out_run(of_chain uuid, own_version text, seen_since timestamp with time zone, previous timestamp with time zone, run timestamp with time zone, why text, repeated text) FROM PUBLIC;
+GRANT ALL ON FUNCTION leave_out_run TO waybill_recovery;
 
 -- The first owed rows of a destination, beginning with those that need a person. Rows whose keys are not stored are
 -- counted by file.
@@ -6535,6 +7123,38 @@ CREATE FUNCTION public.look_up_rows(keys uuid[]) RETURNS jsonb
 $$;
 REVOKE ALL ON FUNCTION look_up_rows(keys uuid[]) FROM PUBLIC;
 GRANT ALL ON FUNCTION look_up_rows TO waybill_api;
+
+-- The requests of the lost time that still matter once the deliveries have returned. holds_back: without it, something
+-- could leave that should not.
+CREATE FUNCTION public.lost_requests() RETURNS TABLE(line uuid, entry public.audit, destination uuid, key text, holds_back boolean, is_returned boolean)
+    LANGUAGE sql STABLE
+    AS $$
+    WITH lost AS (
+        SELECT line.attempt_id, job_id, is_returned, entry, action, (content ->> 'destination')::uuid AS destination, content ->> 'key' AS key, job.status
+        FROM journal_lines AS line CROSS JOIN jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
+        LEFT JOIN export_jobs AS job ON job.id = job_id
+        WHERE part = 'request' AND recorded_at > last_acceptance())
+    SELECT attempt_id, entry, destination, key,
+           action IN ('job.cancel', 'job.edit', 'row.skip', 'row.decide', 'destination.pause', 'destination.retire', 'destination.state_serial')
+           OR (action = 'job.cancel_many' OR action = 'job.give_up' AND status IN ('Queued', 'Running')) IS TRUE
+           OR (action IN ('job.give_up', 'job.correct') AND EXISTS (SELECT FROM row_records WHERE destination_id = destination AND send <> 'all')),
+           is_returned
+    FROM lost AS own
+    WHERE CASE
+        WHEN action IN ('job.create', 'job.send_file') THEN
+            NOT EXISTS (SELECT FROM deliveries WHERE tenant_id = (entry).tenant_id AND delivery_key = key)
+            AND job_id NOT IN (SELECT job_id FROM lost WHERE action = 'job.cancel')
+        WHEN action IN ('job.cancel', 'job.edit') THEN status IN ('Queued', 'Running')
+        WHEN action IN ('destination.pause', 'destination.retire', 'destination.enable') THEN
+            (action = 'destination.retire' OR is_returned OR (SELECT enabled = (action = 'destination.pause') FROM destinations WHERE id = destination))
+            AND NOT EXISTS (SELECT FROM lost WHERE destination = own.destination AND (entry).recorded_at > (own.entry).recorded_at
+                                               AND action IN ('destination.pause', 'destination.enable'))
+        WHEN action = 'destination.state_serial' THEN
+            NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = destination AND publish_intended_at > (entry).recorded_at)
+        ELSE true END
+    ORDER BY (entry).recorded_at
+$$;
+REVOKE ALL ON FUNCTION lost_requests() FROM PUBLIC;
 
 -- Lets late and held rows go into the next file, whose query then reaches back as far as the balance did.
 CREATE FUNCTION public.make_due(keys uuid[]) RETURNS void
@@ -6862,6 +7482,16 @@ END $$;
 REVOKE ALL ON FUNCTION note_content(named uuid, attempt uuid, content bytea) FROM PUBLIC;
 GRANT ALL ON FUNCTION note_content TO waybill_worker;
 
+-- Records that a journal has what journal_requests gave it.
+CREATE FUNCTION public.note_copied_requests(journal uuid, last_id bigint) RETURNS void
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    UPDATE journals SET audit_copied_to = least(last_id, (SELECT max(id) FROM audit)) WHERE id = journal
+$$;
+REVOKE ALL ON FUNCTION note_copied_requests(journal uuid, last_id bigint) FROM PUBLIC;
+GRANT ALL ON FUNCTION note_copied_requests TO waybill_worker;
+
 -- Records that the builder has reported fewer rows than it got. The file leaves, and then needs a person.
 CREATE FUNCTION public.note_dropped_rows(named bigint, dropped integer) RETURNS void
     LANGUAGE sql SECURITY DEFINER
@@ -6871,6 +7501,21 @@ CREATE FUNCTION public.note_dropped_rows(named bigint, dropped integer) RETURNS 
 $$;
 REVOKE ALL ON FUNCTION note_dropped_rows(named bigint, dropped integer) FROM PUBLIC;
 GRANT ALL ON FUNCTION note_dropped_rows TO waybill_worker;
+
+-- Records what the databases have said about the queries of a version, if that is in force.
+CREATE FUNCTION public.note_query_check(destination uuid, checked text, why text, certain boolean) RETURNS void
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    INSERT INTO query_checks AS known
+    SELECT destination_id, digest, why, certain FROM destination_versions
+    WHERE destination_id = destination AND digest = checked AND in_force_since IS NOT NULL
+    ON CONFLICT (destination_id) DO UPDATE SET digest = excluded.digest, fault = excluded.fault, is_certain = excluded.is_certain
+    -- A success stays, so that hosts which disagree do not take turns. An outage does not hide a known fault.
+    WHERE known.digest <> excluded.digest OR (known.fault IS NOT NULL AND (excluded.is_certain OR NOT known.is_certain));
+$$;
+REVOKE ALL ON FUNCTION note_query_check(destination uuid, checked text, why text, certain boolean) FROM PUBLIC;
+GRANT ALL ON FUNCTION note_query_check TO waybill_worker;
 
 -- Replaces the notes about a destination's sources.
 CREATE FUNCTION public.note_sources(destination uuid, notes jsonb) RETURNS void
@@ -7029,15 +7674,15 @@ CREATE FUNCTION public.open_rows(named bigint, source text, spelling text, compl
 DECLARE
     own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
     known row_records;
+    asked text;
 BEGIN
     SELECT * INTO known FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
     IF known.key_type IS DISTINCT FROM spelling OR NOT source = ANY (known.sources) THEN
-        IF known.sources = '{}' OR known.send = 'all' OR (source = ANY (known.sources) AND known.key_type IS NULL)
-           OR (NOT has_sent_rows(known.id) AND (source = ANY (known.sources) OR former_record(known, source) IS NULL)) THEN
+        asked := question_about_source(known, source, spelling);
+        IF asked IS NULL THEN
             UPDATE row_records SET sources = ARRAY[source], key_type = spelling WHERE id = known.id;
         ELSE
-            UPDATE row_records SET question = CASE WHEN source = ANY (sources) THEN 'other_key_type' ELSE 'other_source' END,
-                                   question_about = CASE WHEN source = ANY (sources) THEN spelling ELSE source END
+            UPDATE row_records SET question = asked, question_about = CASE WHEN source = ANY (sources) THEN spelling ELSE source END
             WHERE id = known.id;
             RETURN 'Waits';
         END IF;
@@ -7239,6 +7884,28 @@ BEGIN
     person := regexp_replace(split_part(spelt, '@', 1), '^.*\\|(?<=.)\+.*$|[[:space:]._-]', '', 'g');
 END $_$;
 
+-- Notes that a journal exists. If the journal must be handed in, it returns the database_history for which that is
+-- done.
+CREATE FUNCTION public.present_journal(journal uuid, its_place text, its_end text) RETURNS text
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM journals WHERE id = journal AND seen_at > clock_timestamp() - interval '10 seconds') THEN
+        INSERT INTO journals (id, place, seen_at, audit_copied_to) SELECT journal, its_place, clock_timestamp(), coalesce(max(id), 0) FROM audit
+        ON CONFLICT (id) DO UPDATE SET seen_at = excluded.seen_at;
+    END IF;
+    IF installation_is_held() THEN
+        RETURN (SELECT here::text FROM journals, database_history() AS here
+                WHERE id = journal AND (handed_in_under, handed_in_up_to) IS DISTINCT FROM (here::text, its_end));
+    END IF;
+    DELETE FROM journal_lines WHERE handed_in_at < clock_timestamp() - interval '30 days';
+    PERFORM confirm_answered_records();
+    RETURN NULL;
+END $$;
+REVOKE ALL ON FUNCTION present_journal(journal uuid, its_place text, its_end text) FROM PUBLIC;
+GRANT ALL ON FUNCTION present_journal TO waybill_corrector, waybill_worker;
+
 -- Takes a publish fence that a host saw committed. If the database has forgotten it, records that, and a restore unless
 -- all jobs are held already. Answers true if that is new.
 CREATE FUNCTION public.present_witness(job uuid, attempt uuid, fenced_at timestamp with time zone) RETURNS boolean
@@ -7353,6 +8020,27 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION put_version_in_force(own_host text, own_directory text, occasion text, version jsonb, OUT changes text, OUT removed text[]) FROM PUBLIC;
 GRANT ALL ON FUNCTION put_version_in_force TO waybill_worker;
+
+-- The failed checks of versions that are in force.
+CREATE FUNCTION public.query_faults() RETURNS SETOF public.query_checks
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT known.* FROM public.query_checks AS known JOIN public.destination_versions USING (destination_id, digest)
+    WHERE fault IS NOT NULL AND in_force_since IS NOT NULL
+$$;
+
+-- What a person must answer before a record takes rows from this source, with keys of this spelling.
+CREATE FUNCTION public.question_about_source(known public.row_records, source text, spelling text) RETURNS text
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    RETURN CASE WHEN known.sources = '{}' OR known.send = 'all' THEN NULL
+                WHEN source = ANY (known.sources) THEN CASE WHEN known.key_type <> spelling AND has_sent_rows(known.id) THEN 'other_key_type' END
+                WHEN has_sent_rows(known.id) OR former_record(known, source) IS NOT NULL THEN 'other_source' END;
+END $$;
+REVOKE ALL ON FUNCTION question_about_source(known row_records, source text, spelling text) FROM PUBLIC;
+GRANT ALL ON FUNCTION question_about_source TO waybill_worker;
 
 -- Lets answers name the jobs from before the destination had any.
 CREATE FUNCTION public.quote_earlier_jobs() RETURNS trigger
@@ -7537,6 +8225,61 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION record_served_version(own_host text, own_directory text, version jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION record_served_version TO waybill_recovery, waybill_worker;
+
+-- Puts the forgotten deliveries on record, ends the hold if nothing speaks against that, and describes both. A caller
+-- who only wants the plan rolls back. listings has the files in the partners' folders.
+CREATE FUNCTION public.recover_from_journals(listings jsonb, has_all_hosts boolean, ignores_files boolean, person text, reason text) RETURNS jsonb
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $_$
+DECLARE
+    backup timestamptz;
+    obstacles jsonb;
+    plan jsonb;
+BEGIN
+    -- To wait for one of these locks while holding another could end in a deadlock.
+    LOOP
+        BEGIN
+            LOCK TABLE export_jobs, deliveries, export_attempt_events, final_names, journal_lines, row_records IN EXCLUSIVE MODE NOWAIT;
+            EXIT;
+        EXCEPTION WHEN lock_not_available THEN
+            PERFORM pg_sleep(0.05);
+        END;
+    END LOOP;
+    IF NOT installation_is_held() THEN
+        RETURN NULL;
+    END IF;
+    backup := end_of_backup();
+    plan := jsonb_build_object('known_until', backup, 'hosts', ARRAY(SELECT one FROM journals_since(backup) AS one ORDER BY place, state),
+                               'unjournaled', ARRAY(SELECT unjournaled_publishes() ORDER BY 1));
+    obstacles := return_deliveries();
+    plan := plan || return_requests(person);
+    WITH listed AS (SELECT * FROM jsonb_to_recordset(listings) AS file (destination uuid, name text, modified float8)),
+    journaled AS (SELECT * FROM journaled_deliveries() WITH ORDINALITY),
+    ours AS NOT MATERIALIZED (SELECT expected_file_name AS name FROM export_jobs UNION ALL SELECT file FROM journaled)
+    SELECT plan || jsonb_build_object(
+        'deliveries', ARRAY(
+            SELECT jsonb_build_object(
+                'job', line.job_id, 'tenant', tenant, 'destination_name', coalesce((SELECT name FROM destinations WHERE id = destination), destination::text),
+                'delivery_key', key, 'file', file, 'serial', serial, 'rows', content #> '{own,job,row_count}', 'published_at', fenced_at,
+                'status', (SELECT status FROM export_jobs WHERE id = line.job_id AND line.is_returned), 'obstacle', obstacles ->> attempt::text,
+                'is_in_folder', (destination, file) IN (SELECT destination, name FROM listed))
+            FROM journaled JOIN journal_lines AS line ON attempt_id = attempt AND part = 'publish' ORDER BY ordinality),
+        'unknown_files', ARRAY(
+            SELECT format('%s at %s', name, (SELECT name FROM destinations WHERE id = destination)) FROM listed
+            WHERE modified >= floor(extract(epoch FROM backup)) AND NOT EXISTS (SELECT FROM ours WHERE name = listed.name)
+              -- A trigger or an acknowledgment often adds an ending to the file's name.
+              AND NOT EXISTS (SELECT FROM ours WHERE name = regexp_replace(listed.name, '\.[^.]*$', '')) ORDER BY 1),
+        'open_periods', (SELECT count(*) FROM open_periods WHERE closed_at IS NULL))
+    INTO plan;
+    IF has_all_hosts AND obstacles = '{}' AND plan -> 'unjournaled' = '[]' AND (ignores_files OR plan -> 'unknown_files' = '[]')
+       AND plan @? '$.hosts[*] ? (@.state == "read")' AND NOT plan @? '$.hosts[*] ? (@.state != "read" && @.state != "stopped_before")' THEN
+        RETURN plan || jsonb_build_object('ends_hold', true, 'awaits_answers', end_hold_by_journals(person, reason));
+    END IF;
+    RETURN plan || '{"ends_hold": false, "awaits_answers": []}';
+END $_$;
+REVOKE ALL ON FUNCTION recover_from_journals(listings jsonb, has_all_hosts boolean, ignores_files boolean, person text, reason text) FROM PUBLIC;
+GRANT ALL ON FUNCTION recover_from_journals TO waybill_corrector;
 
 -- The word that the builder has reported for a job's file, such as a message id. A kept file has it before it leaves.
 CREATE FUNCTION public.reference_of(job public.export_jobs) RETURNS text
@@ -7756,6 +8499,39 @@ END $$;
 REVOKE ALL ON FUNCTION request_answers(tenant uuid, destination uuid) FROM PUBLIC;
 GRANT ALL ON FUNCTION request_answers TO waybill_api;
 
+-- Names an entry of the audit in every journal. Its id alone is given out again after a restore.
+CREATE FUNCTION public.request_line_id(entry bigint, recorded timestamp with time zone) RETURNS uuid
+    LANGUAGE sql IMMUTABLE
+    RETURN (encode((int8send(entry) || timestamptz_send(recorded)), 'hex'::text))::uuid;
+
+-- Retires a destination, and records and returns what is still owed. Its schedules keep their positions.
+CREATE FUNCTION public.retire_destination(destination uuid, person text, reason text) RETURNS jsonb
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    tenant uuid;
+    definitions jsonb;
+    owed jsonb;
+BEGIN
+    -- The scheduler and the registrar lock this row too. A job that another request creates at this very moment waits, and is a concern.
+    SELECT tenant_id INTO STRICT tenant FROM destinations WHERE id = destination FOR UPDATE;
+    IF NOT is_retired(destination) THEN
+        UPDATE destinations SET enabled = false WHERE id = destination;
+        definitions := (SELECT jsonb_agg(definition) FROM schedules WHERE destination_id = destination);
+        PERFORM follow_schedules(destination, '[]');
+        WITH ended AS (UPDATE removed_schedules SET closed = true WHERE destination_id = destination AND NOT closed RETURNING chain),
+             unexpected AS (DELETE FROM expected_files WHERE destination_id = destination RETURNING definition)
+        INSERT INTO retirements (destination_id, chains, schedules, expected) VALUES (destination, ARRAY(TABLE ended), definitions, (TABLE unexpected));
+    END IF;
+    owed := still_owed(destination);
+    INSERT INTO audit (tenant_id, actor, action, target, detail)
+    VALUES (tenant, person, 'retire_destination', destination::text, jsonb_build_object('reason', reason, 'owed', owed));
+    RETURN owed;
+END $$;
+REVOKE ALL ON FUNCTION retire_destination(destination uuid, person text, reason text) FROM PUBLIC;
+GRANT ALL ON FUNCTION retire_destination TO waybill_api;
+
 -- Dismisses an unreadable answer that the caller has found to be the beginning of a later one.
 CREATE FUNCTION public.retire_incomplete_answer(incomplete uuid, whole uuid) RETURNS void
     LANGUAGE sql SECURITY DEFINER
@@ -7795,6 +8571,420 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION retire_uploads(keep interval, with_bucket boolean) FROM PUBLIC;
 GRANT ALL ON FUNCTION retire_uploads TO waybill_recovery;
+
+-- What retired destinations still owe, and what would otherwise wait in silence.
+CREATE FUNCTION public.retirement_concerns() RETURNS TABLE(destination uuid, subject text, why text)
+    LANGUAGE plpgsql STABLE SECURITY DEFINER ROWS 10
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    RETURN QUERY
+    SELECT id, concern.subject, concern.why
+    FROM retirements JOIN destinations AS retired ON id = destination_id, LATERAL (VALUES
+        ('queued jobs', 'they wait until they are given up, or the partner is resumed',
+         EXISTS (SELECT FROM export_jobs WHERE destination_id = retired.id AND status = 'Queued')),
+        ('owed rows', 'no next file will take them', EXISTS (SELECT FROM owed_at(retired.id))),
+        ('open periods', 'their runs got no job', EXISTS (SELECT FROM open_periods WHERE destination_id = retired.id AND closed_at IS NULL)),
+        ('awaited answers', 'a refusal would go unseen, because ' || coalesce(attention_why, 'no running host has the bundle'),
+         (attention_since IS NOT NULL OR NOT EXISTS (SELECT FROM served_versions AS served WHERE destination_id = retired.id AND is_still_served(served)))
+         AND (awaited_answers(retired.id)).files > 0)) AS concern (subject, why, applies)
+    WHERE applies;
+END $$;
+REVOKE ALL ON FUNCTION retirement_concerns() FROM PUBLIC;
+GRANT ALL ON FUNCTION retirement_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- Puts one of journal_batches on record. It returns the id of the record, unless that record still lacks something.
+CREATE FUNCTION public.return_batch(job public.export_jobs, written jsonb) RETURNS integer
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    was row_records := jsonb_populate_record(NULL::row_records, written -> 'record');
+    taken row_batches := jsonb_populate_record(NULL::row_batches, written -> 'batch');
+    parts text[] := ARRAY(SELECT jsonb_array_elements_text(written -> 'parts'));
+    known row_records;
+    own row_batches;
+    keys uuid[];
+BEGIN
+    -- A record that is newer than the backup was made again, with another secret.
+    SELECT * INTO known FROM row_records AS one
+    WHERE destination_id = job.destination_id
+      AND (secret = was.secret OR ((query, row_key) = (was.query, was.row_key) AND NOT EXISTS (SELECT FROM row_batches WHERE record_id = one.id)))
+    ORDER BY secret = was.secret DESC LIMIT 1;
+    IF NOT FOUND THEN
+        RETURN NULL;
+    END IF;
+    UPDATE row_records
+    SET (secret, receiver, sources, key_type, checked_since, scopes_past_purge, lacks_earlier_files, question)
+      = (was.secret, was.receiver, was.sources, was.key_type, greatest(was.checked_since, CASE WHEN secret = was.secret THEN checked_since END),
+         was.scopes_past_purge, was.lacks_earlier_files, CASE WHEN question = 'takeover' THEN question END)
+    WHERE id = known.id;
+    SELECT * INTO own FROM row_batches WHERE job_id = taken.job_id AND attempt_id = taken.attempt_id AND record_id = known.id AND began_at = taken.began_at;
+    IF NOT FOUND THEN
+        INSERT INTO row_batches (record_id, kind, job_id, attempt_id, send, began_at, scope_digest, since, counts_debts, period_end, max_rows)
+        VALUES (known.id, 'file', taken.job_id, taken.attempt_id, taken.send, taken.began_at, taken.scope_digest, taken.since, taken.counts_debts,
+                taken.period_end, taken.max_rows)
+        RETURNING * INTO own;
+    END IF;
+    IF own.built_at IS NULL THEN
+        -- The backup may have caught the build halfway.
+        WITH begun AS (DELETE FROM row_entries WHERE batch_id = own.id RETURNING key) SELECT array_agg(key) INTO keys FROM begun;
+        DELETE FROM row_amounts WHERE batch_id = own.id;
+        PERFORM choose_current(keys), follow_debts(known.id, keys);
+        -- Without covers_until, the next query reaches back to the backup. So it finds the rows of lost files that never left.
+        UPDATE row_batches
+        SET (covers_until, built_at, rows_read, rows_taken, rows_deferred, rows_left, rows_dropped, has_debts, source_time, is_whole)
+          = (NULL, taken.built_at, taken.rows_read, taken.rows_taken, taken.rows_deferred, taken.rows_left, taken.rows_dropped,
+             has_debts OR taken.rows_dropped > 0, taken.source_time, taken.is_whole)
+        WHERE id = own.id RETURNING * INTO own;
+        PERFORM add_debts(own, array_agg((debt ->> 0)::uuid), array_agg((debt ->> 1)::bigint), 'due') FROM jsonb_array_elements(written -> 'debts') AS debt;
+    END IF;
+    INSERT INTO row_files SELECT upload_id, own.id, positions FROM jsonb_populate_recordset(NULL::row_files, written -> 'files')
+    WHERE EXISTS (SELECT FROM uploads WHERE id = upload_id) ON CONFLICT DO NOTHING;
+    PERFORM return_entries(own, content) FROM journal_lines WHERE attempt_id = job.attempt_id AND part = ANY (parts);
+    RETURN CASE WHEN cardinality(parts) = (SELECT count(*) FROM journal_lines WHERE attempt_id = job.attempt_id AND part = ANY (parts))
+                 -- No journal has the rows that a person has skipped or written off.
+                 AND (written ->> 'last_skip' IS NULL OR EXISTS (
+                      SELECT FROM row_batches WHERE record_id = known.id AND kind = 'skip' AND built_at >= (written ->> 'last_skip')::timestamptz))
+                 -- If a journal comes late, an older version of a row has just taken the place of a newer one.
+                 AND NOT (own.send = 'changes' AND EXISTS (
+                      SELECT FROM row_batches WHERE record_id = known.id AND coalesce(built_at, 'infinity') > job.publish_intended_at
+                                                AND began_at > job.publish_intended_at AND kind = 'file'))
+                THEN known.id END;
+END $$;
+REVOKE ALL ON FUNCTION return_batch(job export_jobs, written jsonb) FROM PUBLIC;
+
+-- Puts the publishes that were handed in on record, and says for each attempt that stays out why it does.
+CREATE FUNCTION public.return_deliveries() RETURNS jsonb
+    LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
+    AS $$
+DECLARE
+    line journal_lines;
+    original uuid;
+    obstacles jsonb := '{}';
+BEGIN
+    -- No other session sees the triggers turned off. The constraints stay in force.
+    ALTER TABLE export_jobs DISABLE TRIGGER USER;
+    ALTER TABLE export_attempt_events DISABLE TRIGGER USER;
+    ALTER TABLE final_names DISABLE TRIGGER USER;
+    FOR line IN SELECT * FROM journal_lines WHERE part = 'publish' AND NOT is_returned AND fenced_at > last_acceptance() ORDER BY fenced_at LOOP
+        BEGIN
+            PERFORM return_delivery(line);
+        EXCEPTION
+            WHEN SQLSTATE 'WB030' THEN
+                obstacles := obstacles || jsonb_build_object(line.attempt_id, SQLERRM);
+            WHEN unique_violation OR foreign_key_violation THEN
+                obstacles := obstacles || jsonb_build_object(line.attempt_id, format('it does not fit the other jobs of its delivery (%s)', SQLERRM));
+        END;
+    END LOOP;
+    -- The last turn must be that of the last publish, in whichever order the journals came.
+    FOR original IN
+        SELECT coalesce(member_of, replaces_job_id, id) FROM journal_lines JOIN export_jobs ON id = job_id
+        WHERE is_returned AND fenced_at > last_acceptance() GROUP BY 1 ORDER BY min(fenced_at)
+    LOOP
+        UPDATE turns SET position = DEFAULT WHERE original_job_id = original AND NOT EXISTS (
+            SELECT FROM export_jobs AS job WHERE id = original AND publish_intended_at IS NOT NULL
+              AND NOT EXISTS (SELECT FROM journal_lines WHERE attempt_id = job.attempt_id));
+    END LOOP;
+    SET CONSTRAINTS ALL IMMEDIATE;
+    ALTER TABLE export_jobs ENABLE TRIGGER USER;
+    ALTER TABLE export_attempt_events ENABLE TRIGGER USER;
+    ALTER TABLE final_names ENABLE TRIGGER USER;
+    SET CONSTRAINTS ALL DEFERRED;
+    RETURN obstacles;
+END $$;
+REVOKE ALL ON FUNCTION return_deliveries() FROM PUBLIC;
+
+-- Puts one publish of a journal on record, with the outcome that its host concluded, if the journal has that.
+CREATE FUNCTION public.return_delivery(line public.journal_lines) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    entry jsonb := line.content;
+    outcome jsonb := (SELECT content FROM journal_lines WHERE attempt_id = line.attempt_id AND part = 'outcome');
+    first export_jobs := jsonb_populate_record(NULL::export_jobs, coalesce(entry #> '{relatives,0,job}', entry #> '{own,job}'));
+    repeated export_jobs;
+    own export_jobs;
+BEGIN
+    IF NOT EXISTS (SELECT FROM destinations WHERE id = first.destination_id) THEN
+        RAISE EXCEPTION 'its destination is newer than the backup; start a host that serves it' USING ERRCODE = 'WB030';
+    END IF;
+    -- A program may have repeated its request during the hold. The delivery then returns under the id that the program has now.
+    SELECT * INTO repeated FROM export_jobs
+    WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key AND replaces_job_id IS NULL AND id <> first.id;
+    IF FOUND THEN
+        IF (repeated.destination_id, repeated.scope) <> (first.destination_id, first.scope) AND first.version = 1
+           OR (repeated.attempt_count > 0 AND repeated.created_at <> first.created_at)
+           OR EXISTS (SELECT FROM deliveries JOIN uploads ON id = upload_id
+                      WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key
+                        AND NOT coalesce(entry #> '{own,uploads}', '[]') @> jsonb_build_array(jsonb_build_object('sha256', sha256))) THEN
+            RAISE EXCEPTION 'another job has got its key since the restore' USING ERRCODE = 'WB030';
+        END IF;
+        entry := replace(entry::text, first.id::text, repeated.id::text)::jsonb;
+    END IF;
+    own := jsonb_populate_record(NULL::export_jobs, (entry #> '{own,job}') || coalesce(outcome, '{}'));
+    own.publish_intended_at := line.fenced_at;
+    IF own.member_of IS NOT NULL AND own.delivery_key NOT LIKE '%/1' AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = own.member_of) THEN
+        RAISE EXCEPTION 'no journal has the first file of its set' USING ERRCODE = 'WB030';
+    END IF;
+    PERFORM return_job(relative) FROM jsonb_array_elements(entry -> 'relatives') AS relative;
+    PERFORM return_job((entry -> 'own') || jsonb_build_object('job', own, 'events',
+        (entry #> '{own,events}')
+        || jsonb_build_object('kind', 'PublishIntended', 'worker_id', own.claimed_by, 'detail', entry -> 'fence', 'recorded_at', line.fenced_at)
+        || coalesce(outcome -> 'events', '[]')));
+    INSERT INTO looks (job_id, attempt_id, purpose, next_at, until)
+    SELECT own.id, own.attempt_id, 'acknowledgment', clock_timestamp(), (outcome ->> 'looks_until')::timestamptz
+    WHERE outcome ->> 'looks_until' IS NOT NULL ON CONFLICT DO NOTHING;
+    UPDATE journal_lines SET is_returned = true, job_id = own.id, lacks_rows = NOT return_rows(own, entry -> 'batches')
+    WHERE attempt_id = line.attempt_id AND part = 'publish';
+END $$;
+REVOKE ALL ON FUNCTION return_delivery(line journal_lines) FROM PUBLIC;
+
+-- Gives a batch one part of its rows again, whichever batch has them in the backup.
+CREATE FUNCTION public.return_entries(own public.row_batches, content jsonb) RETURNS void
+    LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
+    AS $$
+DECLARE
+    keys uuid[];
+    digests bigint[];
+    places integer[];
+BEGIN
+    SELECT array_agg(key), array_agg(digest), array_agg(place) INTO keys, digests, places FROM journaled_rows(content) AS one
+    WHERE (SELECT true FROM entries_of_row(one.key) WHERE batch_id + 0 = own.id LIMIT 1) IS NULL;
+    -- Under `once`, a row leaves after it has arrived only if a person has released it.
+    PERFORM release_rows(own.record_id, array_agg(key), 'a person before the restore', 'A journal shows that these rows have left again.')
+    FROM row_entries WHERE own.send = 'once' AND key = ANY (keys) AND is_current
+    GROUP BY batch_id HAVING (SELECT batch_has_arrived(earlier) AND began_at < own.began_at
+                                     AND id NOT IN (SELECT same.id FROM export_jobs AS job, batches_of_delivery(tenant_id, delivery_key) AS same WHERE job.id = own.job_id)
+                              FROM row_batches AS earlier WHERE id = batch_id);
+    WITH passed AS (UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id)
+    UPDATE row_batches SET was_passed = true WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM passed));
+    INSERT INTO row_entries (key, digest, batch_id, position) SELECT key, digest, own.id, place FROM unnest(keys, digests, places) AS one (key, digest, place);
+    INSERT INTO row_amounts (batch_id, position, key, amount, currency)
+    SELECT own.id, place, min(key::text)::uuid, min(amount), min(currency)
+    FROM (SELECT place, key, NULL AS amount, NULL AS currency FROM unnest(places, keys) AS one (place, key) WHERE content -> 'amounts' <> '[]'
+          UNION ALL
+          SELECT (one ->> 0)::integer, NULL, (one ->> 1)::numeric, one ->> 2 FROM jsonb_array_elements(content -> 'amounts') AS one) AS half
+    GROUP BY place HAVING count(*) = 2 ON CONFLICT DO NOTHING;
+    UPDATE row_debts SET why = 'due' WHERE key = ANY (keys);
+    PERFORM see_debts(own, keys, digests) WHERE FOUND;
+END $$;
+REVOKE ALL ON FUNCTION return_entries(own row_batches, content jsonb) FROM PUBLIC;
+
+-- Records again what a job's file was called, how it was kept and approved, and how an answer can quote it.
+CREATE FUNCTION public.return_files(job public.export_jobs, written jsonb) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    used final_name_uses := jsonb_populate_record(NULL::final_name_uses, nullif(written -> 'name', 'null'));
+BEGIN
+    -- A restore does not set a bucket back. Other content is gone.
+    INSERT INTO uploads (id, in_bucket, chunks, bytes, sha256, name, folded_name, named_at, review_at, removed_at)
+    SELECT id, in_bucket, chunks, bytes, sha256, name, folded_name, named_at, clock_timestamp(),
+           coalesce(removed_at, CASE WHEN NOT in_bucket THEN clock_timestamp() END)
+    FROM jsonb_populate_recordset(NULL::uploads, written -> 'uploads') ON CONFLICT DO NOTHING;
+    UPDATE deliveries SET upload_id = (written #>> '{delivery,upload_id}')::uuid
+    WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND upload_id IS NULL;
+    DELETE FROM kept_files WHERE job_id = job.id;
+    INSERT INTO kept_files SELECT * FROM jsonb_populate_record(NULL::kept_files, nullif(written -> 'kept', 'null')) WHERE job_id IS NOT NULL;
+    DELETE FROM content_digests WHERE job_id = job.id;
+    INSERT INTO content_digests SELECT * FROM jsonb_populate_record(NULL::content_digests, nullif(written -> 'content', 'null')) WHERE job_id IS NOT NULL;
+    INSERT INTO member_sizes SELECT job.id, written -> 'sizes' WHERE written ->> 'sizes' IS NOT NULL ON CONFLICT DO NOTHING;
+    IF used.job_id IS NULL THEN
+        RETURN;
+    END IF;
+    INSERT INTO final_name_uses SELECT used.* ON CONFLICT DO NOTHING;
+    INSERT INTO final_names AS held (endpoint, directory, folded_name, tenant_id, delivery_key, job_id, reused, held_since)
+    SELECT used.endpoint, used.directory, used.folded_name, job.tenant_id, job.delivery_key, job.id, contract @> '{"names_reused": true}', used.used_at
+    FROM destinations WHERE id = job.destination_id
+    ON CONFLICT (endpoint, directory, folded_name) DO UPDATE
+    SET (tenant_id, delivery_key, job_id, reused, held_since) = (job.tenant_id, job.delivery_key, job.id, excluded.reused, used.used_at)
+    WHERE held.held_since < used.used_at;
+    INSERT INTO file_references SELECT job.destination_id, job.expected_file_sha256, written ->> 'reference'
+    WHERE written ->> 'reference' IS NOT NULL ON CONFLICT DO NOTHING;
+    PERFORM add_quotes(job) FROM destinations WHERE id = job.destination_id AND is_answered(destinations);
+END $$;
+REVOKE ALL ON FUNCTION return_files(job export_jobs, written jsonb) FROM PUBLIC;
+
+-- Records what journal_job has written, unless the database knows more. A job that was being delivered gets an unknown
+-- outcome.
+CREATE FUNCTION public.return_job(written jsonb) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    job export_jobs := jsonb_populate_record(NULL::export_jobs, written -> 'job');
+    known export_jobs := (SELECT one FROM export_jobs AS one WHERE id = job.id);
+    bound scheduled_jobs := jsonb_populate_record(NULL::scheduled_jobs, written -> 'scheduled');
+BEGIN
+    IF job.publish_intended_at IS NULL AND (known.publish_intended_at IS NOT NULL OR known.delivery_forgotten) THEN
+        RETURN;
+    ELSIF known.delivery_forgotten THEN
+        -- A person has learned from the partner that the file is there.
+        SELECT 'Completed', NULL INTO job.status, job.failure_reason;
+    ELSIF job.status IN ('Delivering', 'OutcomeUnknown') AND known.status IN ('Completed', 'Failed') AND known.attempt_id = job.attempt_id THEN
+        SELECT known.status, known.failure_reason INTO job.status, job.failure_reason;
+    ELSIF job.status = 'Delivering' THEN
+        job.status := 'OutcomeUnknown';
+    ELSIF job.status = 'Running' THEN
+        SELECT 'Queued', NULL, NULL, NULL INTO job.status, job.attempt_id, job.claimed_by, job.stop_request_id;
+    END IF;
+    SELECT system, timeline, NULL INTO job.known_system, job.known_timeline, job.lease_expires_at FROM database_history();
+    job.standing_order_id := (SELECT id FROM standing_orders WHERE id = job.standing_order_id AND recorded_at < job.created_at);
+    INSERT INTO deliveries SELECT * FROM jsonb_populate_record(NULL::deliveries, (written -> 'delivery') - 'upload_id' - 'deadline_missed') ON CONFLICT DO NOTHING;
+    INSERT INTO export_jobs SELECT job.* ON CONFLICT (id) DO UPDATE
+    SET (status, version, destination_id, scope, not_before, attempt_id, attempt_count, claimed_by, lease_expires_at, stop_request_id,
+         cancellation_request_id, expected_file_name, expected_file_bytes, expected_file_sha256, delivery_authorized_at, publish_intended_at,
+         failure_reason, rejection, known_system, known_timeline, delivery_forgotten, row_count, created_at, created_by, occurrence)
+      = (job.status, job.version, job.destination_id, job.scope, job.not_before, job.attempt_id, job.attempt_count, job.claimed_by, NULL, job.stop_request_id,
+         job.cancellation_request_id, job.expected_file_name, job.expected_file_bytes, job.expected_file_sha256, job.delivery_authorized_at, job.publish_intended_at,
+         job.failure_reason, job.rejection, job.known_system, job.known_timeline, job.delivery_forgotten, job.row_count, job.created_at, job.created_by, job.occurrence);
+    INSERT INTO cancellation_requests SELECT * FROM jsonb_populate_recordset(NULL::cancellation_requests, written -> 'cancellations') ON CONFLICT DO NOTHING;
+    INSERT INTO export_attempt_events (job_id, attempt_id, kind, version, worker_id, observed_by, detail, recorded_at)
+    SELECT job.id, job.attempt_id, kind, version, worker_id, observed_by, detail, recorded_at
+    FROM jsonb_populate_recordset(NULL::export_attempt_events, written -> 'events') AS event
+    WHERE job.attempt_id IS NOT NULL
+      AND NOT EXISTS (SELECT FROM export_attempt_events WHERE job_id = job.id AND kind = event.kind AND recorded_at = event.recorded_at)
+    ON CONFLICT DO NOTHING;
+    DELETE FROM name_waits WHERE job_id = job.id;
+    PERFORM return_turn(jsonb_populate_record(NULL::turns, written -> 'turn')) WHERE written ->> 'turn' IS NOT NULL;
+    PERFORM return_files(job, written);
+    IF bound.job_id IS NOT NULL THEN
+        bound.chain := return_period(job, bound, written -> 'schedule');
+        INSERT INTO scheduled_jobs SELECT bound.* ON CONFLICT DO NOTHING;
+    END IF;
+    IF job.status = 'OutcomeUnknown' THEN
+        INSERT INTO export_attempt_events (job_id, attempt_id, kind, observed_by, detail)
+        SELECT job.id, job.attempt_id, 'ResolvedByRecovery', 'database recover', '{"outcome": "OutcomeUnknown", "from_journal": true}'
+        WHERE written #>> '{job,status}' = 'Delivering' ON CONFLICT DO NOTHING;
+        INSERT INTO looks (job_id, attempt_id, purpose, next_at) VALUES (job.id, job.attempt_id, 'outcome', clock_timestamp()) ON CONFLICT DO NOTHING;
+    END IF;
+    IF job.status IS DISTINCT FROM known.status THEN
+        PERFORM announce_state(job);
+        PERFORM review_row_batch(batch_id, false) FROM rows_carried_by(job);
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION return_job(written jsonb) FROM PUBLIC;
+
+-- Moves a schedule past a returned job, leaves the time before that job open if no file covers it, and returns the
+-- chain.
+CREATE FUNCTION public.return_period(job public.export_jobs, bound public.scheduled_jobs, written jsonb) RETURNS uuid
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    period tstzrange := tstzrange(least((job.scope ->> 'period_start')::timestamptz, job.occurrence), job.occurrence);
+    first timestamptz := (written ->> 'first_start')::timestamptz;
+    found_one record;
+    reached timestamptz;
+BEGIN
+    -- A schedule that is newer than the backup has got another chain since.
+    SELECT * INTO found_one
+    FROM (SELECT chain, name, definition, last_occurrence FROM schedules WHERE destination_id = job.destination_id
+          UNION ALL
+          SELECT chain, name, definition, last_occurrence FROM removed_schedules WHERE destination_id = job.destination_id) AS one
+    WHERE chain = bound.chain OR name = written ->> 'name'
+       OR (last_occurrence IS NULL AND definition -> 'scope' = written -> 'scope')
+    ORDER BY chain = bound.chain DESC, name = written ->> 'name' DESC LIMIT 1;
+    IF NOT FOUND OR job.occurrence IS NULL THEN
+        RETURN found_one.chain;
+    END IF;
+    WITH covered AS (
+        DELETE FROM open_periods WHERE chain = found_one.chain AND closed_at IS NULL AND tstzrange(period_start, period_end) && period RETURNING *)
+    INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
+    SELECT destination_id, chain, lower(rest), upper(rest), scope, query_digest, why
+    FROM covered, unnest(tstzmultirange(tstzrange(period_start, period_end)) - tstzmultirange(period)) AS rest;
+    reached := coalesce(found_one.last_occurrence, nullif(first, '-infinity'));
+    INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
+    SELECT job.destination_id, found_one.chain, reached, lower(period), coalesce(found_one.definition -> 'scope', '{}'), bound.query_digest,
+           'a restore has lost its job, and the journals have no file of it'
+    FROM destination_versions
+    WHERE destination_id = job.destination_id AND in_force_since IS NOT NULL AND reached < lower(period)
+      -- Otherwise the later file has made up for the runs before it.
+      AND ('period_start' = ANY (parameters)
+           OR NOT EXISTS (SELECT FROM row_records WHERE destination_id = job.destination_id AND retired_at IS NULL AND send <> 'all'));
+    UPDATE schedules
+    SET last_occurrence = greatest(last_occurrence, job.occurrence), first_start = coalesce(first_start, first, '-infinity'),
+        since = CASE WHEN sha256(convert_to(definition::text, 'UTF8')) = (written ->> 'definition')::bytea THEN least(since, job.occurrence) ELSE since END
+    WHERE chain = found_one.chain;
+    UPDATE removed_schedules SET last_occurrence = greatest(last_occurrence, job.occurrence) WHERE chain = found_one.chain AND NOT closed;
+    PERFORM flag_open_periods(job.destination_id);
+    RETURN found_one.chain;
+END $$;
+REVOKE ALL ON FUNCTION return_period(job export_jobs, bound scheduled_jobs, written jsonb) FROM PUBLIC;
+
+-- Lists the lost requests, notes them in the audit, and disables the destinations at which one of them held something
+-- back.
+CREATE FUNCTION public.return_requests(person text) RETURNS jsonb
+    LANGUAGE sql
+    AS $$
+    WITH lost AS (SELECT * FROM lost_requests()),
+    noted AS (UPDATE journal_lines SET is_returned = true WHERE attempt_id IN (SELECT line FROM lost)),
+    disabled AS (
+        UPDATE destinations AS one SET enabled = false
+        WHERE enabled AND EXISTS (
+            SELECT FROM lost WHERE holds_back AND NOT is_returned AND CASE (entry).action
+                WHEN 'job.cancel_many' THEN coalesce(destination = one.id, (entry).tenant_id = one.tenant_id)
+                    AND EXISTS (SELECT FROM export_jobs WHERE destination_id = one.id AND status IN ('Queued', 'Running'))
+                ELSE destination = one.id END)
+        RETURNING id, tenant_id, name),
+    recorded AS (
+        INSERT INTO audit (tenant_id, actor, action, target, detail, recorded_at, origin, outcome)
+        SELECT (entry).tenant_id, (entry).actor, (entry).action,
+               CASE WHEN (entry).action IN ('job.create', 'job.send_file') THEN key ELSE (entry).target END,
+               (entry).detail, (entry).recorded_at, (entry).origin, 'LostInRestore'
+        FROM lost WHERE NOT is_returned
+        UNION ALL
+        SELECT tenant_id, person, 'disable_destination', id::text,
+               '{"reason": "a restore has lost a decision about it; the audit has that with the outcome LostInRestore"}', clock_timestamp(), NULL, NULL
+        FROM disabled)
+    SELECT jsonb_build_object(
+        'disabled', ARRAY(SELECT name FROM disabled ORDER BY name),
+        'lost_requests', ARRAY(SELECT jsonb_build_object(
+            'at', (entry).recorded_at, 'by', (entry).actor, 'action', (entry).action, 'outcome', (entry).outcome, 'reason', (entry).detail -> 'reason',
+            'about', coalesce(nullif(concat_ws(' at ', key, (SELECT name FROM destinations WHERE id = destination)), ''), (entry).target)) FROM lost))
+$$;
+REVOKE ALL ON FUNCTION return_requests(person text) FROM PUBLIC;
+
+-- Puts the rows of a returned job on record. True if every record in force then has all that it had at the publish.
+CREATE FUNCTION public.return_rows(job public.export_jobs, batches jsonb) RETURNS boolean
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    whole integer[] := ARRAY(SELECT return_batch(job, written) FROM jsonb_array_elements(batches) AS written);
+BEGIN
+    RETURN job.resends IS NOT NULL OR ARRAY(SELECT id FROM row_records WHERE destination_id = job.destination_id AND retired_at IS NULL AND send <> 'all') <@ whole;
+END $$;
+REVOKE ALL ON FUNCTION return_rows(job export_jobs, batches jsonb) FROM PUBLIC;
+
+-- Gives a delivery its turn and its serial number again, and moves the counter past that number.
+CREATE FUNCTION public.return_turn(turn public.turns) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    days date[] := (SELECT serial_period(rules, turn.day) FROM destinations WHERE id = turn.destination_id);
+    other export_jobs;
+BEGIN
+    -- This other delivery gave its number back in the lost time.
+    SELECT job.* INTO other FROM turns JOIN export_jobs AS job ON id = original_job_id
+    WHERE turns.destination_id = turn.destination_id AND (round, serial) = (turn.round, turn.serial) AND id <> turn.original_job_id
+      AND (day IS NULL AND turn.day IS NULL OR day = ANY (days || turn.day));
+    IF other.publish_intended_at IS NOT NULL OR other.status = 'Completed' OR (other.status = 'Queued' AND set_of(other) IS NOT NULL) THEN
+        RAISE EXCEPTION 'the delivery % has the same serial number', other.delivery_key USING ERRCODE = 'WB030';
+    ELSIF other.status IN ('Queued', 'Running') THEN
+        DELETE FROM turns WHERE original_job_id = other.id;
+        DELETE FROM kept_files WHERE job_id = other.id;
+    ELSE
+        UPDATE turns SET serial = NULL, released_by = coalesce(released_by, 'a person before the restore') WHERE original_job_id = other.id;
+    END IF;
+    INSERT INTO turns (original_job_id, destination_id, serial, round, day) VALUES (turn.original_job_id, turn.destination_id, turn.serial, turn.round, turn.day)
+    ON CONFLICT (original_job_id) DO UPDATE SET destination_id = excluded.destination_id, serial = excluded.serial, round = excluded.round, day = excluded.day;
+    UPDATE serial_numbers
+    SET last = turn.serial, round = greatest(round, turn.round), spent_through = CASE WHEN round = turn.round THEN spent_through END
+    WHERE destination_id = turn.destination_id AND turn.serial IS NOT NULL
+      AND (turn.day IS NOT NULL OR (round, coalesce(last, -1)) < (turn.round, turn.serial));
+END $$;
+REVOKE ALL ON FUNCTION return_turn(turn turns) FROM PUBLIC;
 
 -- The positions of a batch that did not arrive, and become debts at the next build. Until then, a replacement can send
 -- the kept file.
@@ -7841,7 +9031,8 @@ CREATE FUNCTION public.row_conditions(job public.export_jobs, rules jsonb) RETUR
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
 DECLARE
-    has_notes boolean := EXISTS (SELECT FROM source_notes WHERE destination_id = job.destination_id);
+    has_notes boolean := EXISTS (SELECT FROM source_notes WHERE destination_id = job.destination_id)
+                         OR EXISTS (SELECT FROM query_checks WHERE destination_id = job.destination_id AND fault IS NOT NULL);
     has_one_receiver boolean := rules ? 'rows' OR rules @> '{"keeping": {"approval": true}}';
     in_force destination_versions;
 BEGIN
@@ -7896,6 +9087,9 @@ BEGIN
     WHERE enabled AND has_failed AND rules -> 'rows' ? 'balance_seconds'
     UNION ALL
     SELECT 'no_balance', id, 'its rows are not balanced', NULL, false FROM keyed WHERE enabled AND NOT rules -> 'rows' ? 'balance_seconds'
+    UNION ALL
+    SELECT CASE WHEN is_certain THEN 'query_fails' ELSE 'query_unchecked' END, id, 'its next file', fault, is_certain
+    FROM query_faults() JOIN destinations ON id = destination_id WHERE enabled
     UNION ALL
     SELECT notes.kind, id, 'its last build', note, notes.kind <> 'source_in_doubt' FROM source_notes AS notes JOIN destinations ON id = destination_id WHERE enabled;
 END $_$;
@@ -8208,6 +9402,45 @@ CREATE FUNCTION public.serial_period(rules jsonb, day date) RETURNS date[]
     LANGUAGE sql STABLE
     RETURN (SELECT array_agg((one.one)::date ORDER BY one.one) AS array_agg FROM (VALUES ('daily'::text,'day'::text), ('monthly'::text,'month'::text), ('yearly'::text,'year'::text)) period(reset, unit), LATERAL date_trunc(period.unit, (serial_period.day)::timestamp without time zone) start(start), LATERAL generate_series(start.start, ((start.start + (('1 '::text || period.unit))::interval) - '1 day'::interval), '1 day'::interval) one(one) WHERE (period.reset = (serial_period.rules #>> '{counting,reset}'::text[])));
 
+-- Names the database's environment, unless it is in use for another. It returns the one that it has then, and how many
+-- destinations of a copy it disabled.
+CREATE FUNCTION public.set_environment(wanted text, OUT environment text, OUT disabled integer) RETURNS record
+    LANGUAGE plpgsql
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    former database_environment;
+    original text;
+BEGIN
+    -- Hosts hold this lock while they write destinations.
+    PERFORM pg_advisory_xact_lock(hashtextextended('destinations', 0));
+    SELECT * INTO former FROM database_environment;
+    environment := former.name;
+    disabled := 0;
+    IF former.name = wanted OR (NOT installation_is_held() AND EXISTS (SELECT FROM destinations WHERE updated_at > former.named_at)) THEN
+        RETURN;
+    END IF;
+    original := coalesce(former.name, 'production');
+    IF installation_is_held() AND original <> wanted THEN
+        -- Their names become free for this environment's destinations, although they may have open jobs.
+        WITH changed AS (
+            UPDATE destinations SET enabled = false, name = format('%s (%s)', replace(name, format(' (%s)', id), ''), id)
+            RETURNING id, tenant_id)
+        INSERT INTO audit (tenant_id, actor, action, target, detail)
+        SELECT tenant_id, session_user, 'disable_destination', id::text,
+               jsonb_build_object('reason', format('it came with a copy of the %s database', original))
+        FROM changed;
+        GET DIAGNOSTICS disabled = ROW_COUNT;
+    END IF;
+    INSERT INTO database_environment (name) VALUES (wanted)
+    ON CONFLICT (only_row) DO UPDATE SET name = excluded.name, named_at = excluded.named_at;
+    INSERT INTO audit (actor, action, target, detail, origin, outcome)
+    VALUES (session_user, 'database.environment', wanted, jsonb_build_object('reason', 'it was ' || coalesce(former.name, 'not named')),
+            format('%s, login %s', coalesce(host(inet_client_addr()), 'local socket'), session_user), 'Done');
+    environment := wanted;
+END $$;
+REVOKE ALL ON FUNCTION set_environment(wanted text, OUT environment text, OUT disabled integer) FROM PUBLIC;
+
 -- The person who has canceled or dismissed a set. It then ends as soon as one of its files has failed.
 CREATE FUNCTION public.set_given_up_by(of_set uuid) RETURNS text
     LANGUAGE plpgsql STABLE SECURITY DEFINER
@@ -8431,7 +9664,7 @@ BEGIN
         RETURN;
     END IF;
     SELECT * INTO in_force FROM standing_orders WHERE destination_id = failed.destination_id ORDER BY id DESC LIMIT 1;
-    IF coalesce(in_force.times, 0) = 0
+    IF coalesce(in_force.times, 0) = 0 OR is_retired(failed.destination_id)
        OR EXISTS (SELECT FROM export_jobs
                   WHERE tenant_id = failed.tenant_id AND delivery_key = failed.delivery_key AND created_at > failed.created_at) THEN
         RETURN;
@@ -8615,6 +9848,33 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION statement_of(destination uuid, since timestamp with time zone, before timestamp with time zone, most integer) FROM PUBLIC;
 GRANT ALL ON FUNCTION statement_of TO waybill_api, waybill_reader;
+
+-- What is unfinished between us and a destination's partner.
+CREATE FUNCTION public.still_owed(destination uuid) RETURNS jsonb
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    RETURN (
+        SELECT jsonb_build_object(
+            'open_jobs', (SELECT count(*) FROM export_jobs WHERE destination_id = destination AND status IN ('Queued', 'Running', 'Delivering')),
+            'unknown_outcomes', (SELECT count(*) FROM export_jobs WHERE destination_id = destination AND status = 'OutcomeUnknown'),
+            'problems', (SELECT count(*) FROM open_problems WHERE destination_id = destination AND needs_person AND state <> 'unknown'),
+            'rows', (SELECT count(*) FROM owed_at(destination)),
+            'open_periods', (SELECT count(*) FROM open_periods WHERE destination_id = destination AND closed_at IS NULL),
+            'awaited_answers', files, 'answers_until', until,
+            'last_runs', ARRAY(
+                SELECT jsonb_build_object('schedule', name, 'at', last_occurrence)
+                FROM (SELECT name, last_occurrence FROM schedules WHERE destination_id = destination
+                      UNION ALL
+                      SELECT name, last_occurrence FROM removed_schedules
+                      WHERE destination_id = destination
+                        AND (NOT closed OR chain IN (SELECT unnest(chains) FROM retirements WHERE destination_id = destination))) AS known
+                ORDER BY name))
+        FROM awaited_answers(destination));
+END $$;
+REVOKE ALL ON FUNCTION still_owed(destination uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION still_owed TO waybill_api;
 
 -- A job that asked the same query with the same scope after this batch had returned its rows, and delivered all that
 -- were due.
@@ -8950,6 +10210,15 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION totals_of(senders export_jobs[]) FROM PUBLIC;
 
+-- Ends the wait of records of rows that have got everything back.
+CREATE FUNCTION public.trust_records(of_destinations uuid[]) RETURNS void
+    LANGUAGE sql
+    AS $$
+    UPDATE row_records SET known_system = here.system, known_timeline = here.timeline FROM database_history() AS here WHERE destination_id = ANY (of_destinations);
+    SELECT wake_job(id) FROM export_jobs WHERE destination_id = ANY (of_destinations) AND status = 'Queued';
+$$;
+REVOKE ALL ON FUNCTION trust_records(of_destinations uuid[]) FROM PUBLIC;
+
 -- The newest job of the key whose turn it is, unless that key is delivered or released.
 CREATE FUNCTION public.turn_holder(destination uuid) RETURNS uuid
     LANGUAGE plpgsql STABLE
@@ -8963,20 +10232,42 @@ BEGIN
             HAVING NOT bool_or(job.status = 'Completed'));
 END $$;
 
--- Some deliveries that are known to have arrived in the time that a restore has lost, if nobody has skipped rows since.
+-- The publishes that a witness or another entry shows, and that neither the backup nor a journal has.
+CREATE FUNCTION public.unjournaled_publishes() RETURNS SETOF text
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT DISTINCT called
+    FROM (SELECT attempt_id, fenced_at, coalesce((SELECT delivery_key FROM export_jobs WHERE id = job_id), 'the job ' || job_id), NULL::uuid, NULL FROM forgotten_fences
+          UNION ALL
+          SELECT (earlier ->> 'attempt')::uuid, (earlier ->> 'at')::timestamptz, format('%s (by the host %s)', earlier ->> 'key', earlier ->> 'by'),
+                 (content #>> '{own,job,tenant_id}')::uuid, earlier ->> 'key'
+          FROM journal_lines, jsonb_extract_path(content, 'earlier') AS earlier WHERE part = 'publish') AS known (attempt, fenced, called, tenant, key)
+    WHERE fenced > last_acceptance() AND NOT EXISTS (SELECT FROM journal_lines WHERE attempt_id = attempt AND part = 'publish')
+      AND NOT EXISTS (SELECT FROM export_jobs WHERE tenant_id = tenant AND delivery_key = key AND attempt_id = attempt AND publish_intended_at IS NOT NULL)
+$$;
+REVOKE ALL ON FUNCTION unjournaled_publishes() FROM PUBLIC;
+
+-- Some deliveries that a person, an answer or a journal shows to have arrived in the time that a restore has lost, and
+-- whose rows nobody has skipped since.
 CREATE FUNCTION public.unrecorded_deliveries(destination uuid) RETURNS text[]
     LANGUAGE sql STABLE SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
     SELECT ARRAY(
-        SELECT delivery_key FROM export_jobs AS job
-        WHERE destination_id = destination AND status = 'Completed' AND delivery_forgotten AND EXISTS (
-            SELECT FROM row_records AS known
-            WHERE destination_id = destination AND retired_at IS NULL AND send = 'once' AND wait_of_record(known) = 'restored'
-              AND job.created_at > coalesce((SELECT began_at FROM row_batches WHERE id = restored_after), '-infinity')
-              AND NOT EXISTS (SELECT FROM rows_carried_by(job) JOIN row_batches ON id = batch_id WHERE record_id = known.id AND built_at IS NOT NULL)
-              AND NOT EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND kind = 'skip' AND built_at > (SELECT max(recorded_at) FROM accepted_losses)))
-        ORDER BY created_at LIMIT 10)
+        SELECT DISTINCT called
+        FROM row_records AS known,
+             LATERAL (SELECT EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND kind = 'skip'
+                                       AND built_at > (SELECT max(recorded_at) FROM accepted_losses))) AS since (has_skipped),
+             LATERAL (SELECT delivery_key FROM export_jobs AS job
+                      WHERE NOT has_skipped AND destination_id = destination AND status = 'Completed' AND delivery_forgotten
+                        AND job.created_at > coalesce((SELECT began_at FROM row_batches WHERE id = restored_after), '-infinity')
+                        AND NOT EXISTS (SELECT FROM rows_carried_by(job) JOIN row_batches ON id = batch_id WHERE record_id = known.id AND built_at IS NOT NULL)
+                      UNION ALL
+                      SELECT format('the file that the answer %s is about', name) FROM answers_about_forgotten_files(destination) AS name WHERE NOT has_skipped
+                      UNION ALL
+                      SELECT journaled_without_rows(known)) AS delivery (called)
+        WHERE destination_id = destination AND retired_at IS NULL AND send = 'once' AND wait_of_record(known) = 'restored'
+        ORDER BY called LIMIT 10)
 $$;
 REVOKE ALL ON FUNCTION unrecorded_deliveries(destination uuid) FROM PUBLIC;
 GRANT ALL ON FUNCTION unrecorded_deliveries TO waybill_api;
@@ -9116,6 +10407,17 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION wait_of_record(known row_records) FROM PUBLIC;
 
+-- True of a schedule, counter or record that still lacked its statement about an earlier restore when the backup was
+-- made.
+CREATE FUNCTION public.waited_before_restore(known_system bigint, known_timeline bigint) RETURNS boolean
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT known_system <> 0 AND coalesce((
+        SELECT system <> known_system OR timeline > known_timeline FROM accepted_losses
+        WHERE job_id IS NULL AND NOT (standing AND fences_intact) ORDER BY id DESC LIMIT 1), false)
+$$;
+REVOKE ALL ON FUNCTION waited_before_restore(known_system bigint, known_timeline bigint) FROM PUBLIC;
+
 -- Wakes a job now, with its priority.
 CREATE FUNCTION public.wake_job(job uuid) RETURNS void
     LANGUAGE plpgsql
@@ -9180,14 +10482,19 @@ REVOKE ALL ON FUNCTION was_canceled(job export_jobs) FROM PUBLIC;
 GRANT ALL ON FUNCTION was_canceled TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
--- True if a restore or a failover may have lost commits from after this moment.
+-- True if a restore or a failover may have lost publishes from after this moment.
 CREATE FUNCTION public.was_lost_since(moment timestamp with time zone) RETURNS boolean
-    LANGUAGE plpgsql STABLE
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
 BEGIN
     RETURN public.installation_is_held()
-        OR EXISTS (SELECT FROM public.accepted_losses WHERE job_id IS NULL AND NOT (standing AND fences_intact) AND recorded_at > moment);
+        OR EXISTS (SELECT FROM public.accepted_losses WHERE job_id IS NULL AND NOT (standing AND fences_intact) AND recorded_at > moment
+                     AND NOT EXISTS (SELECT FROM public.recovered_losses WHERE loss_id = id AND NOT is_in_doubt));
 END $$;
+REVOKE ALL ON FUNCTION was_lost_since(moment timestamp with time zone) FROM PUBLIC;
+GRANT ALL ON FUNCTION was_lost_since TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 -- True if a person has released all rows of a delivered file since the partner last spoke against it.
 CREATE FUNCTION public.was_released_whole(of_job uuid) RETURNS boolean

@@ -18,10 +18,15 @@ pub struct DocumentError {
     pub what: String,
 }
 
+/// Is added to the positions of keys that a destination has from `[shared]`. No document is this long.
+pub(crate) const SHARED_OFFSET: usize = 1 << 30;
+
 /// A parsed document that can locate the line of any key.
 pub(crate) struct Document<'t> {
     file: &'static str,
     text: &'t str,
+    /// The text of `destinations.toml`, for positions from [`SHARED_OFFSET`] on.
+    shared_text: &'t str,
     tree: Spanned<DeTable<'t>>,
     /// Whether messages may quote values.
     quotes_values: bool,
@@ -35,11 +40,16 @@ impl<'t> Document<'t> {
                 format!("this is not valid TOML: {}{}", one_line(error.message()), look_alike_hint(text, offset));
             DocumentError { file, line: line_at(text, offset), what }
         })?;
-        let document = Self { file, text, tree, quotes_values };
+        let document = Self { file, text, shared_text: "", tree, quotes_values };
         match refused_in(document.tree.get_ref(), false) {
             Some((offset, what)) => Err(document.at_offset(offset, what)),
             None => Ok(document),
         }
+    }
+
+    /// A document made of keys from this one and from `[shared]`.
+    pub(crate) fn joined(&self, tree: Spanned<DeTable<'t>>, shared_text: &'t str) -> Self {
+        Self { shared_text, tree, ..*self }
     }
 
     pub(crate) fn read<T: DeserializeOwned>(&self) -> Result<T, DocumentError> {
@@ -60,7 +70,12 @@ impl<'t> Document<'t> {
         let message = one_line(error.message());
         let message = if self.quotes_values { message } else { without_values(&message) };
         let span = error.span().unwrap_or_default();
-        let found = found_at(self.tree.get_ref(), &span);
+        let mut found = found_at(self.tree.get_ref(), &span);
+        if let Some(table) =
+            found.as_mut().and_then(|(path, _)| path.first_mut()).filter(|_| span.start >= SHARED_OFFSET)
+        {
+            "shared".clone_into(table);
+        }
         let what =
             found.and_then(|(path, value)| explain_type(&path, value, &message)).unwrap_or_else(|| with_fix(&message));
         self.at_offset(span.start, what)
@@ -104,7 +119,12 @@ impl<'t> Document<'t> {
     }
 
     fn at_offset(&self, offset: usize, what: String) -> DocumentError {
-        DocumentError { file: self.file, line: line_at(self.text, offset), what }
+        match offset.checked_sub(SHARED_OFFSET) {
+            Some(offset) => {
+                DocumentError { file: crate::DESTINATIONS_FILE, line: line_at(self.shared_text, offset), what }
+            }
+            None => DocumentError { file: self.file, line: line_at(self.text, offset), what },
+        }
     }
 
     fn offset_of(&self, path: &[&str]) -> usize {
@@ -119,7 +139,7 @@ impl<'t> Document<'t> {
         value.span().start
     }
 
-    fn value_at(&self, path: &[&str]) -> Option<&Spanned<DeValue<'t>>> {
+    pub(crate) fn value_at(&self, path: &[&str]) -> Option<&Spanned<DeValue<'t>>> {
         let (first, rest) = path.split_first()?;
         rest.iter().try_fold(entry(self.tree.get_ref(), first)?, |value, part| inside(value, part))
     }
@@ -243,7 +263,7 @@ fn entry<'a, 't>(table: &'a DeTable<'t>, key: &str) -> Option<&'a Spanned<DeValu
     table.iter().find(|(name, _)| name.get_ref().as_ref() == key).map(|(_, value)| value)
 }
 
-fn line_at(text: &str, offset: usize) -> usize {
+pub(crate) fn line_at(text: &str, offset: usize) -> usize {
     text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1
 }
 

@@ -11,7 +11,7 @@ pub struct BundleError {
     pub fault: BundleFault,
 }
 
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error)]
 pub enum BundleFault {
     #[error("its directory name is not valid UTF-8; rename it")]
     DirectoryName,

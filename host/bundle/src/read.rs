@@ -10,7 +10,7 @@ use crate::document::{Document, DocumentError};
 use crate::error::BundleFault;
 use crate::files::{self, ReadError};
 use crate::manifest::component_file::ComponentFile;
-use crate::{destinations, manifest};
+use crate::{DestinationTexts, DestinationVersion, destinations, manifest, shared_components};
 
 /// Reads one of the two TOML files, in any encoding that editors save.
 pub fn read_text(directory: &Path, file: &'static str) -> Result<String, BundleFault> {
@@ -21,10 +21,10 @@ pub fn read_text(directory: &Path, file: &'static str) -> Result<String, BundleF
 
 /// The id and name of the tenant of each destination in a bundle. A bundle that cannot be read has none.
 pub fn declared_tenants(directory: &Path) -> Vec<(uuid::Uuid, Option<String>)> {
-    read_text(directory, destinations::FILE).map(|text| destinations::tenants_in(&text)).unwrap_or_default()
+    DestinationTexts::read(directory).map(|texts| destinations::list::tenants_in(&texts)).unwrap_or_default()
 }
 
-fn unreadable(file: &str, error: &ReadError) -> BundleFault {
+pub(crate) fn unreadable(file: &str, error: &ReadError) -> BundleFault {
     let file = file.to_owned();
     match error {
         ReadError::Io(error) => BundleFault::Unreadable { file, why: error.to_string() },
@@ -47,6 +47,9 @@ pub fn read_component(directory: &Path, component: &ComponentFile) -> Result<Com
             .map_err(|error| unreadable(&component.file, &error))?,
     };
     let sha256 = Sha256(sha2::Sha256::digest(&bytes).into());
+    if component.is_shared() {
+        shared_components::check_pin(directory, &component.file, sha256)?;
+    }
     if let Some(pinned) = component.sha256
         && pinned != sha256
     {
@@ -59,10 +62,10 @@ pub fn read_component(directory: &Path, component: &ComponentFile) -> Result<Com
     Ok(ComponentBytes { file: component.file.clone(), bytes, sha256 })
 }
 
-/// The texts of a bundle's two documents, kept to find the line of a fault that only a plugin can detect.
+/// The texts of a bundle's documents, kept to find the line of a fault that only a plugin can detect.
 pub struct DocumentTexts {
     pub manifest: String,
-    pub destinations: String,
+    pub destinations: DestinationTexts,
 }
 
 impl DocumentTexts {
@@ -83,17 +86,15 @@ impl DocumentTexts {
         BundleFault::Document(located.unwrap_or_else(|fault| fault))
     }
 
-    /// A fault at the line where the destination with this index gets the setting `name`.
-    pub fn setting_fault(&self, destination: usize, name: &str, what: String) -> BundleFault {
-        let locate = || -> Result<DocumentError, DocumentError> {
-            let (operators, manifest) = (
-                Document::parse(destinations::FILE, &self.destinations, false)?,
-                Document::parse(manifest::FILE, &self.manifest, true)?,
-            );
-            let own = ["destination", &destination.to_string(), "settings", name];
+    /// A fault at the line where this destination, or else the manifest, has the setting `name`.
+    pub fn setting_fault(&self, destination: Option<&DestinationVersion>, name: &str, what: String) -> BundleFault {
+        if let Some((file, offset)) = destination.and_then(|one| Some((&one.file, *one.setting_offsets.get(name)?))) {
+            return self.destinations.fault_at(file, offset, what);
+        }
+        let located = Document::parse(manifest::FILE, &self.manifest, true).map(|manifest| {
             let table = if manifest.has(&["files", name]) { "files" } else { "options" };
-            Ok(if operators.has(&own) { operators.fault(&own, what) } else { manifest.fault(&[table, name], what) })
-        };
-        BundleFault::Document(locate().unwrap_or_else(|fault| fault))
+            manifest.fault(&[table, name], what)
+        });
+        BundleFault::Document(located.unwrap_or_else(|fault| fault))
     }
 }

@@ -10,12 +10,12 @@ use std::path::Path;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_bundle::{Limits, Manifest};
+use waybill_bundle::{BundleFault, Limits, Manifest};
 use waybill_plugin::{Destination, ExaminedBundle, examine_preferring};
 use waybill_store::{self as store, DestinationState, JoinOutcome, Pool};
 use waybill_upkeep as upkeep;
 
-use crate::destinations::{DISABLED, disabled_by, resumed_by, status, status_word};
+use crate::destinations::{DISABLED, RETIRED, disabled_by, is_retired, resumed_by, status, status_word};
 use crate::error::OperationError;
 use crate::server_check::{CheckSummary, summarize};
 
@@ -34,20 +34,22 @@ impl Bundles {
         let mut missing = store::all_destinations(pool).await?;
         let known = missing.clone();
         let rank = move |bundle: &ExaminedBundle| upkeep::distance(bundle, &known);
-        let mut all = tokio::task::spawn_blocking(move || examine_preferring(&partners, &most, rank)).await??;
-        crate::unserved::add_faults(&mut all, &missing, &directory, compiled).await?;
+        let database = upkeep::database_facts(pool).await?;
+        let facts = std::sync::Arc::clone(&database);
+        let mut all =
+            tokio::task::spawn_blocking(move || examine_preferring(&partners, &most, Some(&facts), rank)).await??;
+        crate::unserved::add_faults(&mut all, &missing, &database, &directory, compiled).await?;
         let here: HashSet<Uuid> =
             all.iter().flat_map(|bundle| &bundle.destinations).map(|destination| destination.id).collect();
         missing.retain(|state| !here.contains(&state.id));
         Ok(Self { directory, all, missing })
     }
 
-    /// The destinations in the database that belong to a bundle whose `destinations.toml` cannot be read. They are found by
+    /// The destinations in the database whose entries in this bundle cannot be read. They are found by
     /// the partner's name, or by the directory's name if `partner.toml` cannot be read either.
     pub fn unread_of(&self, bundle: &ExaminedBundle) -> impl Iterator<Item = &DestinationState> {
         let partner = bundle.manifest.as_ref().map_or(bundle.bundle.as_str(), |manifest| manifest.partner.as_str());
-        let is_unread = bundle.destinations.is_empty();
-        self.missing.iter().filter(move |state| is_unread && state.partner == partner)
+        self.missing.iter().filter(move |state| state.partner == partner && fault_of(bundle, state).is_some())
     }
 
     /// The directory of the bundle from which this destination was read.
@@ -86,6 +88,9 @@ impl Bundles {
         let mut all = self.statuses(pool, bundle).await?;
         for (stands, _) in all.iter_mut().filter(|(stands, _)| stands.how == DISABLED) {
             stands.why = disabled_by(pool, stands.destination).await?;
+            if is_retired(pool, stands.destination).await? {
+                RETIRED.clone_into(&mut stands.how);
+            }
         }
         Ok(all)
     }
@@ -99,7 +104,7 @@ pub struct DestinationStatus {
     pub tenant: Uuid,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub server: String,
-    /// `ready`, `disabled`, `needs attention`, or `paused`, which means unreachable. If the partners directory and the
+    /// `ready`, `query fails`, `disabled`, `retired`, `needs attention`, or `paused`, which means unreachable. If the partners directory and the
     /// database differ: `not joined`, `refused`, `older version serves`, `older than the database's` or `no bundle here`.
     #[serde(rename = "stands")]
     pub how: String,
@@ -137,7 +142,7 @@ impl DestinationStatus {
             (None, None) => {
                 ("not joined", Some("no host has served it yet; a new bundle is compiled first".to_owned()))
             }
-            (Some(state), None) => status(state),
+            (Some(state), None) => crate::destinations::checked_status(pool, state).await?,
         };
         let latest = store::latest_check(pool, destination.id, &destination.digests.checked).await?;
         let check = match (latest, &examined.manifest) {
@@ -172,7 +177,7 @@ impl DestinationStatus {
 
     /// The status of a destination whose `destinations.toml` cannot be read.
     fn unread(bundle: &ExaminedBundle, state: &DestinationState) -> Self {
-        let why = bundle.problems.first().map(|problem| format!("{problem}{}{}", goes_on(Some(state)), also(state)));
+        let why = fault_of(bundle, state).map(|problem| format!("{problem}{}{}", goes_on(Some(state)), also(state)));
         Self { how: "refused".to_owned(), why, next: resumed_by(state), ..Self::of_database(state) }
     }
 
@@ -197,6 +202,13 @@ impl DestinationStatus {
             check: None,
         }
     }
+}
+
+/// The fault because of which the bundle may lack this destination.
+fn fault_of<'a>(bundle: &'a ExaminedBundle, state: &DestinationState) -> Option<&'a BundleFault> {
+    let own = bundle.refused.iter().find(|one| one.may_be(state.id, state.tenant, &state.name));
+    let refused = own.or_else(|| bundle.refused.iter().find(|one| one.id.is_none()));
+    refused.map(|one| &one.fault).or(bundle.problems.first().filter(|_| bundle.destinations.is_empty()))
 }
 
 /// A clause that names what else blocks a destination, besides the problem with its bundle.

@@ -1,8 +1,9 @@
 //! Loads bundles outside a host's registry, and finds the faults that show only when their plugins run.
 
 use std::path::Path;
+use std::sync::Arc;
 
-use waybill_bundle::{BundleFault, Manifest};
+use waybill_bundle::{BundleFault, DatabaseFacts, Manifest};
 use waybill_plugin::{Bundle, ExaminedBundle, PluginError, PluginSettings, Plugins};
 use waybill_store::DestinationState;
 
@@ -39,6 +40,7 @@ impl Loader {
 pub(crate) async fn add_faults(
     all: &mut [ExaminedBundle],
     known: &[DestinationState],
+    database: &Arc<DatabaseFacts>,
     partners: &Path,
     compiled: &Path,
 ) -> Result<(), PluginError> {
@@ -47,11 +49,17 @@ pub(crate) async fn add_faults(
     if unserved.is_empty() {
         return Ok(());
     }
-    let loader = Loader::open(compiled)?;
+    let mut loader = Loader::open(compiled)?;
+    for plugins in loader.hosts.iter_mut().chain([&mut loader.own]) {
+        *plugins = plugins.for_database(Arc::clone(database));
+    }
     for bundle in unserved {
         let Some(manifest) = &bundle.manifest else { continue };
-        let fault = loader.load(&partners.join(&bundle.bundle), manifest).await.err();
-        bundle.problems.extend(fault.filter(|fault| !matches!(fault, BundleFault::NotCompiled { .. })));
+        match loader.load(&partners.join(&bundle.bundle), manifest).await {
+            Ok(loaded) => bundle.take_refusals(&loaded),
+            Err(BundleFault::NotCompiled { .. }) => {}
+            Err(fault) => bundle.problems.push(fault),
+        }
     }
     Ok(())
 }

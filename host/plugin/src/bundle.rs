@@ -31,7 +31,7 @@ use crate::sandbox::reported::{PluginReport, bounded_name};
 use crate::sandbox::source_wait::SourceWait;
 use crate::sandbox::versions::{AnswersWorld, BuilderWorld, DeliverCall, DestinationWorld};
 use crate::sandbox::worlds::{self, CallIdentity, RedactionSet, State};
-use waybill_bundle::{ComponentFile, DataMember, Manifest, Member};
+use waybill_bundle::{ComponentFile, DataMember, Manifest, Member, RefusedDestination};
 
 #[derive(Clone)]
 pub struct Bundle {
@@ -40,6 +40,8 @@ pub struct Bundle {
     pub partner: String,
     pub manifest: Manifest,
     pub destinations: Vec<Arc<Destination>>,
+    /// The destinations that are faulty. Those of other environments are in neither list.
+    pub refused: Vec<RefusedDestination>,
     pub(crate) prepared: Arc<Prepared>,
 }
 

@@ -32,7 +32,9 @@ pub use error::PluginError;
 pub use keyed::{Amounts, BadRow, FilteredQuery, QueryProgress, RowFilter, RowOffer, RowTaker, amount_columns};
 pub use outgoing_file::OutgoingFile;
 pub use preview::{PreviewedFiles, build_preview};
-pub use registry::examine::{ExaminedBundle, ExaminedComponent, examine, examine_all, examine_preferring, namesakes};
+pub use registry::examine::{
+    ExaminedBundle, ExaminedComponent, examine, examine_all, examine_preferring, examine_texts, namesakes,
+};
 pub use registry::loader::{PluginSettings, Plugins};
 pub use registry::scan::{BundleDigests, Scanner, declared_tenants};
 pub use registry::served::{Registry, ServedDestination};

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use uuid::Uuid;
-use waybill_bundle::{BundleError, BundleFacts, BundleFault, DestinationEntry, DestinationVersion, parse_destinations};
+use waybill_bundle::{
+    BundleError, BundleFacts, BundleFault, DestinationEntry, DestinationTexts, DestinationVersion, parse_destinations,
+};
 use waybill_remote::{Account, Endpoint, SecretRef, SftpEndpoint};
 use waybill_rules::calendar::DestinationCalendar;
 use waybill_rules::job::facts::Sha256;
@@ -99,6 +101,8 @@ impl Bundle {
             reader: None,
             directory,
         };
-        parse_destinations(&text, &facts).map_err(|fault| refused(BundleFault::Document(fault)))
+        let texts = DestinationTexts::with_main(directory, &text).map_err(refused)?;
+        let list = parse_destinations(&texts, &facts, None).map_err(|fault| refused(BundleFault::Document(fault)))?;
+        list.refused.into_iter().next().map_or(Ok(list.entries), |first| Err(refused(first.fault)))
     }
 }

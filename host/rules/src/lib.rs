@@ -6,6 +6,7 @@ pub mod api;
 pub mod calendar;
 pub mod calendar_file;
 pub mod counting;
+pub mod environment;
 pub mod expected;
 pub mod export_size;
 pub mod file_set;

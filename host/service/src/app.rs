@@ -20,7 +20,7 @@ use waybill_web::links::ConsoleAddress;
 use crate::assembly::Assembly;
 use crate::config::Config;
 use crate::database::report_database;
-pub use crate::database::{Embedded, connect, embedded_url, has_embedded, start_embedded};
+pub use crate::database::{Embedded, connect, embedded_url, has_embedded, running_embedded_url, start_embedded};
 pub use crate::reload::ReadConfig;
 use crate::reload::{LastReload, Reloader};
 
@@ -170,7 +170,8 @@ async fn registrar(parts: &mut Assembly<'_>) -> anyhow::Result<Option<(Arc<Regis
 }
 
 fn summary(registry: &Registry, registered: &[BundleChange], uncompiled: &[String], partners: &Path) -> String {
-    let bundles = registry.bundles();
+    let mut bundles = registry.bundles();
+    bundles.retain(|bundle| !bundle.destinations.is_empty());
     let partners_of = if bundles.len() == 1 { "partner" } else { "partners" };
     let mut text =
         format!("serving {} {partners_of} from {} (changes are picked up):\n", bundles.len(), partners.display());

@@ -1,7 +1,7 @@
 //! Finds what a host would refuse in its configuration and its bundles, without a database and without any connection.
 //!
 //! `waybill config check` uses both functions, and a reload the first. What only the database can refuse, such as a changed
-//! bundle with an unchanged revision, is not found.
+//! bundle with an unchanged revision, is left to `waybill config plan`.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -14,6 +14,7 @@ use waybill_outbox::DispatcherSettings;
 use waybill_plugin::{ExaminedBundle, PluginError, PluginSettings, Plugins};
 use waybill_postgres::AddressError;
 use waybill_remote::SecretRef;
+use waybill_rules::environment::Environment;
 use waybill_rules::job::status::Role;
 use waybill_store::hosts::HostRole;
 use waybill_web::check as web;
@@ -105,7 +106,7 @@ fn upload_secret_faults(config: &Config) -> Vec<String> {
 pub struct CheckedBundle {
     /// The name of its directory.
     pub bundle: String,
-    /// Each of these would make a host refuse it.
+    /// Each of these would make a host refuse it, or one of its destinations.
     pub faults: Vec<String>,
     pub warnings: Vec<String>,
 }
@@ -115,12 +116,13 @@ pub async fn bundles(partners: &Path, most: &Limits, compiled: PathBuf) -> Resul
     let examined = waybill_plugin::examine_all(partners, most)?;
     let (plugins, now) = (Plugins::open(&PluginSettings::new(compiled))?, waybill_telemetry::wall_clock());
     let (mut checked, mut holders) = (Vec::new(), HashMap::new());
-    for one in examined {
+    for mut one in examined {
         let mut faults: Vec<_> = one.problems.iter().map(ToString::to_string).collect();
         let mut warnings = Vec::new();
         if faults.is_empty() {
             match plugins.load_one(&partners.join(&one.bundle)).await {
                 Ok(bundle) => {
+                    one.take_refusals(&bundle);
                     warnings = bundle.warnings();
                     warnings.extend(bundle.destinations.iter().flat_map(|one| one.schedule_warnings(now)));
                 }
@@ -128,21 +130,22 @@ pub async fn bundles(partners: &Path, most: &Limits, compiled: PathBuf) -> Resul
             }
             faults.extend(taken_names(&one, &mut holders));
         }
+        faults.extend(one.refused.iter().map(ToString::to_string));
         checked.push(CheckedBundle { bundle: one.bundle, faults, warnings });
     }
     Ok(checked)
 }
 
 /// A host learns of these from the database. `holders` has the bundle of each tenant's destination that was seen so far.
-fn taken_names(bundle: &ExaminedBundle, holders: &mut HashMap<(Uuid, String), String>) -> Vec<String> {
+fn taken_names(bundle: &ExaminedBundle, holders: &mut HashMap<(Environment, Uuid, String), String>) -> Vec<String> {
     let taken = bundle.destinations.iter().filter_map(|one| {
-        let holder = holders.entry((one.tenant, one.name.clone())).or_insert_with(|| bundle.bundle.clone());
-        (*holder != bundle.bundle).then(|| {
-            format!(
-                "bundle {holder} has a destination named {:?} for the same tenant; choose another name in destinations.toml",
-                one.name
-            )
-        })
+        let key = (Environment::or_production(one.version().environment), one.tenant, one.name.clone());
+        let holder = holders.insert(key, bundle.bundle.clone())?;
+        Some(format!(
+            "bundle {holder} has a destination named {:?} for the same tenant; choose another name in {}",
+            one.name,
+            one.version().file
+        ))
     });
     taken.collect()
 }

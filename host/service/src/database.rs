@@ -37,6 +37,11 @@ pub fn has_embedded(config: &Config) -> bool {
     embedded_directory(&config.directories.data).is_dir()
 }
 
+/// The private database's address with the superuser's login, if it is running.
+pub fn running_embedded_url(config: &Config) -> Option<String> {
+    Some(postgres::running(&embedded_directory(&config.directories.data))?.url(SUPERUSER, EMBEDDED_DATABASE))
+}
+
 fn embedded_directory(data: &Path) -> PathBuf {
     data.join("postgres")
 }
@@ -110,7 +115,7 @@ pub(crate) async fn report_database(config: &Config, pool: &Pool) -> anyhow::Res
         );
     }
     if store::installation_is_held(pool).await? {
-        tracing::error!("the database was restored or failed over; all jobs are held back (waybill database show)");
+        tracing::error!("the database was restored or failed over; all jobs are held back (waybill database recover)");
     }
     Ok(())
 }

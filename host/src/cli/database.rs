@@ -14,7 +14,7 @@ pub(super) enum DatabaseCommand {
     /// Show the database's identity, and all that is held back since a restore or failover.
     #[command(after_help = "Example:\n  waybill database show")]
     Show,
-    /// Declare that the database was restored. Every job is then held back until you accept what was lost.
+    /// Declare that the database was restored. Every job is then held back until you recover.
     #[command(
         after_help = "Example:\n  waybill database restored --reason 'snapshot of 02:00' --as ada@example.com\n\n\
 Run it after every restore, before a host connects: not every kind of restore can be noticed."
@@ -26,11 +26,17 @@ Run it after every restore, before a host connects: not every kind of restore ca
         #[command(flatten)]
         by: By,
     },
+    /// After a restore, put the deliveries of the hosts' journals on record, and let the jobs go on.
+    #[command(after_help = "Example:\n  waybill database recover --as ada@example.com\n\n\
+Start the hosts first, so that they hand in their journals. This shows one plan, and asks before it changes anything.\n\n\
+Exit code 0: the hold has ended, or this was a dry run; 4: the jobs are still held, or none was.")]
+    Recover(super::recover::Recover),
     /// State what a restored or failed-over database lost, and release the jobs that are held back. This is final.
     #[command(after_help = "Examples:\n  \
 waybill database accept --job PO-4711 --lost 'nothing: the partner confirmed that the file never came' --fences-intact --as ada@example.com\n  \
 waybill database accept --all --lost 'at most 30 s before 14:05; partners were asked' --as ada@example.com\n  \
 waybill database accept --all --standing --fences-intact --lost 'nothing: the standby is synchronous' --as ada@example.com\n\n\
+Run `waybill database recover` first: after a restore, this is needed only if a host's journal is missing.\n\n\
 Hosts then send the jobs that are queued or running, even if they were delivered in the time that was lost; --dry-run lists \
 them. What happens to interrupted deliveries without a recorded publish depends on \
 --fences-intact. Without it, their outcome stays unknown, because that record may be what was lost. With it, they count as not \
@@ -75,6 +81,7 @@ impl DatabaseCommand {
                 &backend.ask(&Tenant::NONE, Some(&by), database::DeclareRestore { reason: Words(reason) }).await?,
                 output,
             ),
+            Self::Recover(recover) => Box::pin(recover.run(backend, output)).await,
             Self::Accept(Accept { job, all, lost, by, fences_intact, standing, dry_run }) => {
                 anyhow::ensure!(!lost.trim().is_empty(), "--lost must say what was lost; nothing was recorded");
                 let request = database::AcceptLoss { job, all, lost: Words(lost), fences_intact, standing, dry_run };
@@ -110,7 +117,8 @@ fn show(state: &database::DatabaseState, output: Output) -> anyhow::Result<Ended
             format!(
                 "{} since a restore or failover: {} queued, {} running or delivering, {} with an unknown outcome{}{}{undelivered}\n\
                  Each may have been delivered: waybill job explain JOB\n\
-                 To release and send them: waybill database accept --help",
+                 To settle that by the hosts' journals, start the hosts, and run: waybill database recover\n\
+                 If a journal is missing, ask the partners, and release the rest: waybill database accept --help",
                 counted(held.total.unsigned_abs(), "job"),
                 held.queued,
                 held.owned,
@@ -119,8 +127,12 @@ fn show(state: &database::DatabaseState, output: Output) -> anyhow::Result<Ended
                 listed(&state.jobs)
             )
         };
+        let environment = state.environment.map_or_else(
+            || "destinations without an environment".to_owned(),
+            |environment| format!("the environment {environment}"),
+        );
         format!(
-            "system     {}\ntimeline   {}\nfailovers  {standing}\nheld back  {waiting}{}",
+            "serves     {environment}\nsystem     {}\ntimeline   {}\nfailovers  {standing}\nheld back  {waiting}{}",
             state.system, state.timeline, automation(&state.automation)
         )
     })?;

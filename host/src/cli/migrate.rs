@@ -2,6 +2,8 @@
 
 use anyhow::Context as _;
 use serde::Serialize;
+use waybill_operations::{Message, OperationError};
+use waybill_rules::environment::Environment;
 use waybill_service::app;
 use waybill_service::config::{self, Config};
 use waybill_store::{self as store, PasswordForm};
@@ -28,6 +30,10 @@ pub(super) struct Migrate {
     /// Send the passwords themselves, for a service that refuses SCRAM verifiers. The server's log may then have them.
     #[arg(long, requires = "given")]
     plain_passwords: bool,
+    /// Say what the database is for: development, test, staging or production. It then takes no destination of another
+    /// environment, and only production takes those that name none.
+    #[arg(long, value_name = "NAME")]
+    environment: Option<Environment>,
 }
 
 #[derive(Serialize)]
@@ -35,12 +41,16 @@ struct Did {
     roles_created: Vec<&'static str>,
     applied: Vec<String>,
     already_applied: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    environment: Option<Environment>,
 }
 
 impl Migrate {
     pub async fn run(self, config: &Config, embedded: bool, output: Output) -> anyhow::Result<Ended> {
-        let private = if embedded { Some(app::start_embedded(config).await?) } else { None };
-        let url = match (&private, config::admin_url(self.admin_url)?) {
+        // The environment can be named while `serve --embedded` runs.
+        let running = (embedded && self.environment.is_some()).then(|| app::running_embedded_url(config)).flatten();
+        let private = if embedded && running.is_none() { Some(app::start_embedded(config).await?) } else { None };
+        let url = match (&private, running.or(config::admin_url(self.admin_url)?)) {
             (Some(private), _) => private.url(),
             (None, Some(url)) => url,
             (None, None) => {
@@ -64,6 +74,14 @@ impl Migrate {
             None => None,
         };
         let did = store::migrate(&url).await.context("the database was not migrated")?;
+        if let Some(environment) = self.environment
+            && let Err(error) = name_environment(&url, environment, output).await
+        {
+            if let Some(private) = private {
+                private.stop().await?;
+            }
+            return Err(error);
+        }
         if let Some((passwords, done)) = passwords {
             if let Some(warning) = super::passwords::spare_neighbors(&url, &passwords, generated.is_some()).await? {
                 output.notice(&warning);
@@ -83,6 +101,7 @@ impl Migrate {
             roles_created: did.roles_created.iter().map(|role| role.login()).collect(),
             applied: did.applied.iter().map(|one| format!("{:04} {}", one.version, one.description)).collect(),
             already_applied: did.already_applied,
+            environment: self.environment,
         };
         output.answer(&did, || {
             let mut text = String::new();
@@ -96,6 +115,7 @@ impl Migrate {
                 text.push_str("already up to date: ");
             }
             text.push_str(&format!("{} migrations applied in total", did.applied.len() + did.already_applied));
+            text.extend(did.environment.map(|environment| format!("\nthe database's environment is {environment}")));
             text
         })?;
         if let Some(private) = private {
@@ -103,4 +123,22 @@ impl Migrate {
         }
         Ok(Ended::Done)
     }
+}
+
+async fn name_environment(url: &str, wanted: Environment, output: Output) -> anyhow::Result<()> {
+    let change = store::environment::set(url, wanted).await.context("the database's environment was not named")?;
+    if change.environment != wanted.name() {
+        let text = format!(
+            "this database is in use for {}, and stays so; check its address. If it is a copy that is meant for {wanted}, run `waybill database restored` on it first",
+            change.environment
+        );
+        return Err(OperationError::conflict("OtherEnvironment", Message::new(text)).into());
+    }
+    if change.disabled > 0 {
+        output.notice(&format!(
+            "This is a copy of another environment's database, so its destinations ({}) are disabled and have given up their names. It is still held as restored: waybill database show",
+            change.disabled
+        ));
+    }
+    Ok(())
 }

@@ -79,7 +79,8 @@ pub fn check_component(bytes: Vec<u8>, world: Part) -> Result<(), String> {
 }
 
 fn released(examined: ExaminedBundle) -> Examined {
-    let ExaminedBundle { bundle, manifest, components, destinations, problems } = examined;
+    let ExaminedBundle { bundle, manifest, components, destinations, refused, mut problems } = examined;
+    problems.extend(refused.into_iter().map(|one| one.fault));
     let components = components.into_iter().map(|component| {
         let waybill_plugin::ExaminedComponent { world, file, bytes, sha256, version, imports } = component;
         let version = version.map(|version| match version {

@@ -58,6 +58,7 @@ pub use attempts::renew::renew;
 pub use attempts::watch_stop::watch_stop;
 pub use database::boundary::REREAD_WITHIN;
 pub use database::clock::clock;
+pub use database::environment;
 pub use database::error::StoreError;
 pub use database::found::{JobSnapshot, found};
 pub use database::installation::{Installation, SchemaError, installation, needed_schema};
@@ -86,13 +87,14 @@ pub use destinations::login_turns::{LoginAdmission, LoginTurn};
 pub use destinations::mark_attention::mark_attention;
 pub use destinations::pause_destination::{PAUSE_CAP, PAUSE_FIRST, PauseOutcome, pause_as_asked, pause_destination};
 pub use destinations::resume_destination::{Resumed, resume_destination};
+pub use destinations::retirements;
 pub use destinations::session_slots::{RefusedLogin, SessionSlot, blame_other_session};
 pub use destinations::switch_destination::{Switch, SwitchOutcome, disable_destination, enable_destination};
 pub use destinations::take_probe::take_probe;
 pub use destinations::upsert_destination::{
     JoinOutcome, JoinedDestination, PresentedVersion, differing_digests, upsert_destinations,
 };
-pub use destinations::{calendars, versions};
+pub use destinations::{calendars, in_force, query_checks, versions};
 pub use history::answer_to::answer_to;
 pub use history::attempt_on_record::attempt_on_record;
 pub use history::events_of::{
@@ -109,7 +111,9 @@ pub use jobs::create_once::{
 };
 pub use jobs::edit_terms::{Edit, TermsEdit, edit_terms};
 pub use jobs::find_job::{NamedJob, find_job, find_tenant_job, jobs_named};
-pub use jobs::list_jobs::{JobCursor, JobFilter, JobPage, JobSearch, LARGEST_PAGE, list_jobs, noteworthy_jobs};
+pub use jobs::list_jobs::{
+    JobCursor, JobFilter, JobPage, JobSearch, LARGEST_PAGE, list_jobs, list_jobs_of_tenants, noteworthy_jobs,
+};
 pub use jobs::request_cancellation::{Cancellation, CancellationRequest, request_cancellation};
 pub use looks::claim_look::{DueLook, Purpose, claim_look};
 pub use looks::find_look::{ComingLook, LaterLooks, find_look};
@@ -146,10 +150,13 @@ pub use restores::accept_loss::{LossAcceptance, LossAcceptanceOutcome, LossOf, a
 pub use restores::close_held::close_held;
 pub use restores::database_state::{DatabaseState, HeldBack, database_state, forgotten_deliveries, waits_for_standby};
 pub use restores::declare_restore::declare_restore;
+pub use restores::handover::present_journal;
 pub use restores::hold::{
     CounterInHold, HeldJob, Hold, OrderInHold, RowsInHold, hold_after, installation_is_held, read_hold,
     standing_order_is_held,
 };
+pub use restores::journal_entries::{journal_rows, journal_witness};
+pub use restores::recover;
 pub use wakeups::defer::defer;
 pub use wakeups::hand_back_wakeup::hand_back_wakeup;
 pub use wakeups::publish_wakeup::{PublishedWakeup, publish_wakeups, queued_destinations};

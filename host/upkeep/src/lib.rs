@@ -4,6 +4,7 @@
 //! same duty. Duties and workers coordinate only through the database.
 
 mod against_record;
+mod clashing_runs;
 mod dispatcher;
 mod duty;
 mod ground;
@@ -15,11 +16,15 @@ mod scheduler;
 mod stream_keeper;
 mod sweeper;
 
+pub use clashing_runs::{clash_of, naming_of};
 pub use dispatcher::{Dispatcher, relay_outbox_hints};
 pub use duty::{Duties, run_periodically, with_grace_period};
 pub use inspection::Inspector;
 pub use reconciler::{LookResult, Reconciler, ReconcilerSettings};
 pub use recovery::{Recovery, RecoverySettings, RecoverySummary};
+pub use registrar::environment::database_facts;
+pub use registrar::on_record::conflicts_on_record;
+pub use registrar::proposal::Proposal;
 pub use registrar::rivals::{Distance, distance};
 pub use registrar::{BundleChange, Registrar, RegistrarError, registration_problem};
 pub use scheduler::Scheduler;

@@ -60,7 +60,7 @@ pub(super) async fn host(server: &Sshd) -> anyhow::Result<(InProcessHost, Regist
 }
 
 /// The digests that the claim of a job's first attempt recorded.
-async fn claimed_with(host: &InProcessHost, job: Uuid) -> anyhow::Result<Digests> {
+pub(super) async fn claimed_with(host: &InProcessHost, job: Uuid) -> anyhow::Result<Digests> {
     let events = host.events(job).await?;
     let claim = events.into_iter().find(|event| event.kind == EventKind::Claimed).context("no claim")?;
     Ok(serde_json::from_value(claim.detail.context("no detail")?)?)

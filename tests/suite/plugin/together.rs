@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use sha2::Digest as _;
 use uuid::Uuid;
 use waybill_plugin::{PluginSettings, Plugins, Registry};
+use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::status::{Role, Status};
 use waybill_service::app::Host;
 use waybill_service::config::Config;
@@ -18,7 +20,7 @@ use waybill_tests::{InProcessHost, Sshd, wait};
 use waybill_upkeep::{BundleChange, Registrar};
 
 use super::fixture::guest;
-use super::reload::{acme, added, edit, host, removed, replaced, settled};
+use super::reload::{acme, added, claimed_with, edit, host, removed, replaced, settled};
 use crate::delivery::HeldBuilds;
 
 const OTHER: Uuid = Uuid::from_u128(0xde57_0002);
@@ -126,6 +128,40 @@ async fn plg_01_a_replaced_component_is_for_new_attempts_and_one_under_way_keeps
     Ok(())
 }
 
+#[tokio::test]
+async fn plg_01_a_shared_component_is_updated_by_one_pin_and_no_revision() -> anyhow::Result<()> {
+    let server = Sshd::start().await?;
+    let (host, registrar) = host(&server).await?;
+    let shared = host.partners().join("components/rows.wasm");
+    let pin = || -> anyhow::Result<String> {
+        let digest = Sha256(sha2::Sha256::digest(std::fs::read(&shared)?).into());
+        std::fs::write(shared.with_file_name("SHA256SUMS"), format!("{digest}  rows.wasm\n"))?;
+        Ok(digest.to_string())
+    };
+    std::fs::create_dir(host.partners().join("components"))?;
+    std::fs::rename(acme(&host).join("builder.wasm"), &shared)?;
+    pin()?;
+    edit(&acme(&host), "partner.toml", |text| format!("{text}\n[builder]\nfile = '../components/rows.wasm'\n"))?;
+    raise(&acme(&host), 1)?;
+    another(&host, "beta", OTHER)?;
+    assert_eq!(settled(&registrar).await?.len(), 2);
+    let version = || host.registry.find(OTHER).map(|served| served.destination.version().digest.clone());
+    let before = version().context("beta is not served")?;
+
+    std::fs::write(&shared, guest("json-lines-builder"))?;
+    let changes = settled(&registrar).await?;
+    let [_, BundleChange::Refused { why, serving: true, .. }] = changes.as_slice() else { panic!("{changes:?}") };
+    assert!(why.contains("differs from its pin"), "{why}");
+    let digest = pin()?;
+    assert_eq!(settled(&registrar).await?, [replaced("acme", 2), replaced("beta", 2)]);
+    assert_ne!(version(), Some(before));
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let job = host.create().await?;
+    host.until(job, Status::Completed).await?;
+    assert_eq!(claimed_with(&host, job).await?.builder, digest);
+    Ok(())
+}
+
 /// The host's worker makes four attempts at once.
 #[tokio::test]
 async fn plg_03_a_partner_whose_builds_do_not_end_leaves_a_place_to_another() -> anyhow::Result<()> {
@@ -155,9 +191,8 @@ async fn plg_03_a_partner_whose_builds_do_not_end_leaves_a_place_to_another() ->
 }
 
 #[tokio::test]
-async fn plg_02_a_bundle_of_which_one_destination_is_refused_changes_no_row_and_its_revision_is_free()
--> anyhow::Result<()> {
-    const SECOND: Uuid = Uuid::from_u128(0xde57_0003);
+async fn plg_02_a_destination_whose_name_is_taken_is_refused_by_itself_until_that_is_free() -> anyhow::Result<()> {
+    const SECOND: Uuid = Uuid::from_u128(u128::MAX);
     let server = Sshd::start().await?;
     let (host, registrar) = host(&server).await?;
     another(&host, "beta", OTHER)?;
@@ -170,16 +205,24 @@ async fn plg_02_a_bundle_of_which_one_destination_is_refused_changes_no_row_and_
     raise(&acme(&host), 1)?;
     std::fs::write(acme(&host).join("destinations.toml"), second("beta"))?;
     let changes = settled(&registrar).await?;
-    let [BundleChange::Refused { why, serving: true, .. }] = changes.as_slice() else { panic!("{changes:?}") };
-    assert!(why.contains("a destination named \"beta\""), "{why}");
+    let [served, BundleChange::Refused { why, serving: false, .. }] = changes.as_slice() else { panic!("{changes:?}") };
+    assert!(*served == replaced("acme", 2) && why.contains("a destination named \"beta\""), "{why}");
     let revision = async |id| anyhow::Ok(store::destination_state(&host.api, id).await?.map(|state| state.revision));
-    assert_eq!((revision(DESTINATION).await?, revision(SECOND).await?), (Some(1), None));
+    assert_eq!((revision(DESTINATION).await?, revision(SECOND).await?), (Some(2), None));
 
-    // Corrected under the same revision.
-    edit(&acme(&host), "partner.toml", |text| text.replace("publishes_whole = true\n", ""))?;
-    std::fs::write(acme(&host).join("destinations.toml"), second("acme, two"))?;
-    assert_eq!(settled(&registrar).await?, [replaced("acme", 2)]);
-    assert_eq!((revision(DESTINATION).await?, revision(SECOND).await?), (Some(2), Some(2)));
+    edit(&host.partners().join("beta"), "destinations.toml", |text| text.replace("'beta'", "'gamma'"))?;
+    assert_eq!(settled(&registrar).await?, [replaced("beta", 1), replaced("acme", 2)]);
+    assert_eq!((revision(SECOND).await?, registrar.refusals()), (Some(2), Some(Vec::new())));
+
+    // Within a bundle, the name stays with the one that had it. The other keeps its earlier manifest too.
+    raise(&acme(&host), 2)?;
+    std::fs::write(acme(&host).join("destinations.toml"), second("acme"))?;
+    let changes = settled(&registrar).await?;
+    assert!(matches!(changes[..], [_, BundleChange::Refused { serving: true, .. }]), "{changes:?}");
+    let served = |id| host.registry.find(id).map(|served| served.bundle.manifest.revision);
+    assert_eq!((served(DESTINATION), served(SECOND)), (Some(3), Some(2)));
+    std::fs::write(acme(&host).join("destinations.toml"), &destinations)?;
+    assert_eq!((settled(&registrar).await?, served(SECOND)), (vec![replaced("acme", 3)], None));
     Ok(())
 }
 

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_operations::{OperationError, database, words};
 use waybill_rules::access::AccessRole;
+use waybill_rules::environment::Environment;
 use waybill_rules::job::status::Role;
 use waybill_store::{self as store, HeldJob, LossOf};
 
@@ -19,6 +20,9 @@ pub struct ShowDatabase {}
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct DatabaseState {
+    /// The environment whose destinations it takes. Null until `waybill migrate --environment` has named one.
+    #[serde(default)]
+    pub environment: Option<Environment>,
     pub system: String,
     pub timeline: i64,
     /// Failovers are accepted in advance.
@@ -53,6 +57,7 @@ impl Operation for ShowDatabase {
         let waiting =
             HeldCounts { queued: held.queued, owned: held.owned, unproven: held.unproven, total: held.total() };
         Ok(DatabaseState {
+            environment: store::environment::read(&context.pool).await?,
             system: state.system.to_string(),
             timeline: state.timeline,
             standing: state.standing,
@@ -146,6 +151,9 @@ impl Operation for AcceptLoss {
         let (before, after) = (store::read_hold(pool).await?, store::hold_after(pool, &acceptance).await?);
         let effect = database::effect(pool, &before, &after).await?;
         let warnings = database::warnings(pool, &acceptance).await?;
+        let unfenced = effect.keep_waiting.iter().filter(|held| self.fences_intact && job.is_none_or(|job| job == held.job));
+        let unsent: Vec<_> = effect.will_be_sent.iter().chain(unfenced).collect();
+        waybill_operations::recover::contradictions::check_release(pool, &unsent).await?;
         let (outcome, recorded, will) = if self.dry_run {
             ("DryRun", "Nothing was written.".to_owned(), "would")
         } else {

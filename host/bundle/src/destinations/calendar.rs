@@ -41,6 +41,7 @@ impl WrittenCalendar {
 pub fn calendar_file_names(text: &str) -> Vec<String> {
     let all = text.parse::<toml::Table>().unwrap_or_default();
     let destinations = all.get("destination").and_then(toml::Value::as_array).into_iter().flatten();
+    let destinations = destinations.chain(all.get(super::shared::TABLE));
     let names: BTreeSet<&str> = destinations.filter_map(|one| one.get("calendar")?.get("file")?.as_str()).collect();
     names.into_iter().filter(|name| is_allowed(name)).map(str::to_owned).collect()
 }

@@ -1,20 +1,27 @@
 //! Reads `destinations.toml`, in which the operator lists a partner's destinations. It only refers to secrets.
 //!
+//! `texts` reads the files, `list` finds the destinations in them, `shared` completes each, and this file checks it.
+//!
 //! No message about this document repeats a value, because someone may have pasted a secret into it.
 
 mod answers;
 pub(crate) mod calendar;
 mod check_digest;
 mod counting;
+pub(crate) mod list;
 mod members;
 mod name_parameters;
+pub(crate) mod refused;
 mod row_keys;
+mod shared;
+pub(crate) mod sharing;
+pub(crate) mod texts;
 mod transport_keys;
 pub(crate) mod version;
 pub(crate) mod written;
 mod written_rules;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -61,13 +68,6 @@ pub struct DestinationEntry {
     pub version: DestinationVersion,
 }
 
-/// The id and name of the tenant of each destination. A text that cannot be read has none.
-pub(crate) fn tenants_in(text: &str) -> Vec<(Uuid, Option<String>)> {
-    let written = Document::parse(FILE, text, false)
-        .and_then(|document| document.read_part::<Written>(transport_keys::separate(&document)?.0));
-    written.into_iter().flat_map(|file| file.destinations).map(|entry| (entry.tenant, entry.tenant_name)).collect()
-}
-
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Written {
@@ -81,32 +81,27 @@ struct Entries {
     destination: Vec<toml::Table>,
 }
 
-pub fn parse(text: &str, shared: &BundleFacts<'_>) -> Result<Vec<DestinationEntry>, DocumentError> {
-    let text = text.replace("\r\n", "\n");
-    let document = Document::parse(FILE, &text, false)?;
-    refuse_inline_secrets(&document)?;
-    refuse_lists(&document)?;
-    let (rest, transports) = transport_keys::separate(&document)?;
-    let written: Written = document.read_part(rest)?;
-    let mut seen: HashMap<Uuid, usize> = HashMap::new();
-    let mut destinations = Vec::new();
-    let entries: Entries = document.read()?;
-    let parts = written.destinations.into_iter().zip(transports).zip(&entries.destination);
-    for (index, ((one, transport), entry)) in parts.enumerate() {
-        let at = Position { document: &document, index: index.to_string() };
-        if let Some(first) = seen.insert(one.id, index + 1) {
-            let what = format!(
-                "the id {} is already used by destination number {first} in this file; give each its own",
-                one.id
-            );
-            return Err(at.fault(&["id"], what));
-        }
-        destinations.push(destination(one, transport, entry, &at, shared)?);
+/// Reads the only destination of a document.
+fn read(document: &Document<'_>, shared: &BundleFacts<'_>) -> Result<DestinationEntry, DocumentError> {
+    let at = Position { document };
+    refuse_inline_secrets(&at)?;
+    for table in ["settings", "queries", "rules", "expected", "calendar"] {
+        document.is_one_table(&["destination", "0", table], "")?;
     }
-    if destinations.is_empty() {
-        return Err(document.fault(&["destination"], "there are no destinations; add a [[destination]]"));
-    }
-    Ok(destinations)
+    let (rest, mut transports) = transport_keys::separate(document)?;
+    let (mut written, mut entries): (Written, Entries) = (document.read_part(rest)?, document.read()?);
+    let Some(((one, transport), mut entry)) =
+        written.destinations.pop().zip(transports.pop()).zip(entries.destination.pop())
+    else {
+        return Err(at.fault(&[], "a destination is a table; begin it with `[[destination]]`"));
+    };
+    // It decides where the destination is served and nothing about its files, so it is no part of the version.
+    entry.remove("environment");
+    let offset = |name: &String| Some((name.clone(), document.span(&["destination", "0", "settings", name])?.start));
+    let own = (one.environment, one.settings.keys().filter_map(offset).collect());
+    let mut read = destination(one, transport, &entry, &at, shared)?;
+    (read.version.environment, read.version.setting_offsets) = own;
+    Ok(read)
 }
 
 /// Keys under which people are likely to paste a secret.
@@ -126,35 +121,14 @@ const INLINE_SECRETS: &[&str] = &[
     "sas_token",
 ];
 
-fn refuse_inline_secrets(document: &Document<'_>) -> Result<(), DocumentError> {
-    let Some(list) = document.table().iter().find(|(key, _)| key.get_ref().as_ref() == "destination") else {
+fn refuse_inline_secrets(at: &Position<'_>) -> Result<(), DocumentError> {
+    let Some(key) = INLINE_SECRETS.iter().find(|key| at.document.has(&["destination", "0", key])) else {
         return Ok(());
     };
-    for (index, entry) in list.1.get_ref().as_array().into_iter().flatten().enumerate() {
-        let at = Position { document, index: index.to_string() };
-        for (key, _) in entry.get_ref().as_table().into_iter().flatten() {
-            let key: &str = key.get_ref().as_ref();
-            if INLINE_SECRETS.contains(&key) {
-                let what = format!(
-                    "`{key}` would put a secret into this file: put it into a separate file that only the service can read, and set key_file or password_file (for a key's passphrase, passphrase_file; for an API, token_file; for an object store, access_key_file and secret_key_file; for Azure, sas_token_file or account_key_file); or use an environment variable with key_env or password_env (access_key_env and secret_key_env)"
-                );
-                return Err(at.fault(&[key], what));
-            }
-        }
-    }
-    Ok(())
-}
-
-fn refuse_lists(document: &Document<'_>) -> Result<(), DocumentError> {
-    let destinations = document.table().iter().find(|(key, _)| key.get_ref().as_ref() == "destination");
-    let count = destinations.and_then(|(_, list)| list.get_ref().as_array()).map_or(0, |list| list.len());
-    for index in 0..count {
-        let index = index.to_string();
-        for table in ["settings", "queries", "rules", "expected", "calendar"] {
-            document.is_one_table(&["destination", &index, table], "")?;
-        }
-    }
-    Ok(())
+    let what = format!(
+        "`{key}` would put a secret into this file: put it into a separate file that only the service can read, and set key_file or password_file (for a key's passphrase, passphrase_file; for an API, token_file; for an object store, access_key_file and secret_key_file; for Azure, sas_token_file or account_key_file); or use an environment variable with key_env or password_env (access_key_env and secret_key_env)"
+    );
+    Err(at.fault(&[key], what))
 }
 
 fn destination(

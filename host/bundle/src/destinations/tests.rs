@@ -4,7 +4,7 @@ use waybill_remote::{DirectoryEndpoint, Endpoint, SecretRef};
 use waybill_rules::job::facts::Sha256;
 
 use super::*;
-use crate::Manifest;
+use crate::{BundleFault, DatabaseFacts, DestinationList, DestinationTexts, Manifest};
 
 const ONE: &str = "[[destination]]\n\
     id = '018f0000-0000-7000-8000-000000000001'\n\
@@ -19,6 +19,18 @@ const QUERY: &str =
     "[destination.queries.contacts]\nsql = 'select 1 where t = :tenant::uuid'\nurl_env = 'CONTACTS_URL'\n";
 
 fn read(text: &str) -> Result<Vec<DestinationEntry>, DocumentError> {
+    let mut list = parse_for(&DestinationTexts { main: text.to_owned(), ..DestinationTexts::default() }, None)?;
+    match list.refused.pop().map(|refused| refused.fault) {
+        None => Ok(list.entries),
+        Some(BundleFault::Document(error)) => Err(error),
+        Some(other) => panic!("{other}"),
+    }
+}
+
+pub(super) fn parse_for(
+    texts: &DestinationTexts,
+    database: Option<&DatabaseFacts>,
+) -> Result<DestinationList, DocumentError> {
     let manifest = Manifest::parse(
         "partner = 'acme'\nrevision = 1\n[names]\nfinal = '{key}.csv'\n[options]\nseparator = ';'\nheader = 'yes'\n",
     )
@@ -32,7 +44,7 @@ fn read(text: &str) -> Result<Vec<DestinationEntry>, DocumentError> {
         reader: None,
         directory: Path::new("/partners/acme"),
     };
-    parse(text, &shared)
+    list::parse(texts, &shared, database)
 }
 
 #[test]

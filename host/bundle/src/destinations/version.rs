@@ -10,6 +10,7 @@ use serde_json::Value;
 use waybill_rules::answers::AnswerRules;
 use waybill_rules::calendar::DestinationCalendar;
 use waybill_rules::counting::Counting;
+use waybill_rules::environment::Environment;
 use waybill_rules::expected::ExpectedFiles;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::keeping::KeepingRules;
@@ -27,7 +28,7 @@ pub const SINGLE_QUERY_BUILDERS: [&str; 6] = ["csv", "xml", "xlsx", "json-lines"
 /// A longer value is cut, and followed by its digest.
 const LONGEST_VALUE: usize = 120;
 
-/// The revision of `partner.toml` together with the destination's entry in `destinations.toml`.
+/// The revision of `partner.toml` together with the destination's entry, and the shared components that it uses.
 #[derive(Debug, Clone, Default)]
 pub struct DestinationVersion {
     /// Comments, layout and the version of this program do not change it.
@@ -67,6 +68,11 @@ pub struct DestinationVersion {
     pub decryption_key: Option<PrivateKey>,
     /// The digest of the reader, if that is a file of the bundle.
     pub reader_digest: Option<String>,
+    pub environment: Option<Environment>,
+    /// The path in the bundle of the file that has the destination.
+    pub file: String,
+    /// Where the operator has written each setting, for the line of a fault that a plugin finds.
+    pub(crate) setting_offsets: BTreeMap<String, usize>,
 }
 
 /// What all destinations of a bundle share.
@@ -82,6 +88,24 @@ pub struct BundleFacts<'a> {
     pub member_builders: BTreeMap<String, Sha256>,
     /// Relative paths of secrets and addresses start here.
     pub directory: &'a Path,
+}
+
+impl BundleFacts<'_> {
+    /// A shared component changes without a new revision, so the version has to cover it.
+    fn version_digest(&self, entry: &Value) -> serde_json::Result<String> {
+        let manifest = self.manifest;
+        let reader = manifest.answers().map(|answers| &answers.reader).zip(self.reader);
+        let of_members =
+            manifest.member_builders().into_iter().filter_map(|one| Some((one, *self.member_builders.get(&one.file)?)));
+        let all = [(&manifest.builder, self.builder), (&manifest.destination, self.destination)];
+        let all = all.into_iter().chain(reader).chain(of_members);
+        let components: Vec<_> = all.filter(|(one, _)| one.is_shared()).map(|(_, digest)| digest).collect();
+        if components.is_empty() {
+            canonical_digest(&(manifest.revision, entry))
+        } else {
+            canonical_digest(&(manifest.revision, entry, components))
+        }
+    }
 }
 
 impl DestinationVersion {
@@ -126,10 +150,11 @@ impl DestinationVersion {
         }
         let is_file =
             |name: &str| manifest.member_builders().iter().any(|one| one.file == name && one.builtin().is_none());
-        let own_files: Vec<_> = shared.member_builders.iter().filter(|(name, _)| is_file(name)).collect();
+        let mut own_files: Vec<_> = shared.member_builders.iter().filter(|(name, _)| is_file(name)).collect();
         description
             .extend(own_files.iter().map(|(name, digest)| (format!("builder component {name}"), digest.to_string())));
-        let builders = (manifest.builder.builtin().is_none().then_some(shared.builder), own_files);
+        own_files.retain(|(name, _)| !name.starts_with(crate::shared_components::PREFIX));
+        let builders = (manifest.builder.is_in_bundle().then_some(shared.builder), own_files);
         let texts: BTreeMap<_, _> = queries.iter().map(|(name, query)| (name, &query.sql)).collect();
         let dialect = |name: &str| dialects.get(name).copied().unwrap_or_default();
         let query_parameters: BTreeMap<String, Vec<String>> = (queries.iter())
@@ -158,21 +183,16 @@ impl DestinationVersion {
             builders_digest: (!shared.member_builders.is_empty()).then(|| canonical_digest(&builders)).transpose()?,
             typed_parameters: from_scope(typed),
             query_texts: texts.iter().map(|(name, sql)| ((*name).clone(), (*sql).clone())).collect(),
-            digest: canonical_digest(&(manifest.revision, &entry))?,
+            digest: shared.version_digest(&entry)?,
             query_digest,
             member_names: manifest.members().iter().map(|member| member.name.as_str().to_owned()).collect(),
             parameters: from_scope(parameters),
             query_parameters,
             description,
-            answers: None,
-            decryption_key: None,
-            reader_digest,
-            expected_files: None,
-            calendar: None,
-            keeping: KeepingRules::default(),
+            reader_digest: reader_digest.filter(|_| manifest.answers().is_some_and(|one| one.reader.is_in_bundle())),
             rows,
-            counting: Counting::default(),
             serial_digits: super::counting::serial_digits(manifest, settings),
+            ..Self::default()
         })
     }
 }

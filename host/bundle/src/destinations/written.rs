@@ -7,6 +7,7 @@ use serde::Deserialize;
 use uuid::Uuid;
 use waybill_remote::{SecretRef, SettingFault, WrittenSecret};
 use waybill_rules::calendar::DestinationCalendar;
+use waybill_rules::environment::Environment;
 use waybill_rules::expected::ExpectedFiles;
 use waybill_rules::job::delivery_key::KeyPattern;
 use waybill_rules::policy::DestinationRules;
@@ -29,6 +30,7 @@ pub(crate) struct WrittenDestination {
     pub name: String,
     pub tenant: Uuid,
     pub tenant_name: Option<String>,
+    pub environment: Option<Environment>,
     pub time_zone: Option<Zone>,
     pub calendar: Option<WrittenCalendar>,
     #[serde(default)]
@@ -89,10 +91,9 @@ impl WrittenQuery {
     }
 }
 
-/// The position of a destination in the document, for the line numbers of faults.
+/// A document with one destination, for the line numbers of faults.
 pub(crate) struct Position<'a> {
     pub document: &'a Document<'a>,
-    pub index: String,
 }
 
 impl Position<'_> {
@@ -125,7 +126,7 @@ impl Position<'_> {
     }
 
     pub(crate) fn fault(&self, path: &[&str], what: impl Into<String>) -> DocumentError {
-        let whole: Vec<&str> = ["destination", self.index.as_str()].into_iter().chain(path.iter().copied()).collect();
+        let whole: Vec<&str> = ["destination", "0"].into_iter().chain(path.iter().copied()).collect();
         self.document.fault(&whole, what)
     }
 }

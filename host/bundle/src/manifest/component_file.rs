@@ -1,4 +1,4 @@
-//! Where a bundle's component comes from: a file beside the manifest, or the program itself.
+//! Where a bundle's component comes from: a file beside the manifest, a shared one, or the program itself.
 
 pub(crate) mod answers;
 pub(crate) mod member;
@@ -8,6 +8,7 @@ use waybill_builtins::Builtin;
 use waybill_rules::job::facts::Sha256;
 
 use crate::document::{Document, DocumentError};
+use crate::shared_components::PREFIX as SHARED;
 use crate::world::World;
 
 /// The prefix that marks a built-in plugin's name in place of a file name.
@@ -15,7 +16,7 @@ const BUILTIN: &str = "builtin:";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ComponentFile {
-    /// A `.wasm` file in the bundle, or `builtin:NAME`.
+    /// A `.wasm` file in the bundle or in `../components`, or `builtin:NAME`.
     pub file: String,
     /// Pins the file's bytes.
     pub sha256: Option<Sha256>,
@@ -31,6 +32,17 @@ impl ComponentFile {
     #[doc(hidden)]
     pub const fn merges_rows(&self) -> bool {
         self.merges_rows
+    }
+
+    #[doc(hidden)]
+    pub fn is_shared(&self) -> bool {
+        self.file.starts_with(SHARED)
+    }
+
+    /// True if it is neither built in nor shared, so that a change of its bytes needs a new revision.
+    #[doc(hidden)]
+    pub fn is_in_bundle(&self) -> bool {
+        self.builtin().is_none() && !self.is_shared()
     }
 
     pub fn builtin(&self) -> Option<&'static Builtin> {
@@ -70,6 +82,7 @@ impl WrittenBuilder {
 impl WrittenComponent {
     pub fn check(self, part: World, table: &[&str], document: &Document<'_>) -> Result<ComponentFile, DocumentError> {
         let fault = |key: &str, what: &str| Err(document.fault(&[table, &[key]].concat(), what));
+        let is_plain = |name: &str| !name.contains(['/', '\\']) && !name.starts_with('.');
         let file = match (self.builtin, self.file) {
             (Some(_), Some(_)) => return fault("file", "there are two plugins: keep either `builtin` or `file`"),
             (Some(_), None) if self.sha256.is_some() => {
@@ -94,10 +107,18 @@ impl WrittenComponent {
                 format!("{BUILTIN}{name}")
             }
             (None, None) => part.component().to_owned(),
-            (None, Some(file)) if file.contains(['/', '\\']) || file.starts_with('.') => {
+            (None, Some(file)) if file.starts_with(SHARED) && self.sha256.is_some() => {
+                return fault(
+                    "sha256",
+                    "a shared component is pinned in the file SHA256SUMS beside it; remove `sha256`",
+                );
+            }
+            (None, Some(file)) if !is_plain(file.strip_prefix(SHARED).unwrap_or(&file)) => {
                 return fault(
                     "file",
-                    &format!("{file:?} must be in the bundle's own directory: use a plain file name"),
+                    &format!(
+                        "{file:?} must be in the bundle's own directory: use a plain file name, or {SHARED}NAME.wasm for a shared component"
+                    ),
                 );
             }
             (None, Some(file))

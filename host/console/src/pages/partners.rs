@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use waybill_api::requests::destinations::ListDestinations;
 use waybill_api::requests::owed::{ShowAttention, ShowLastDays};
 use waybill_api::requests::partners::ListPartners;
-use waybill_operations::destinations::DestinationSummary;
+use waybill_operations::destinations::{DestinationSummary, RETIRED};
 use waybill_operations::owed::inbox::{About, Item};
 use waybill_operations::owed::last_days::LastDays;
 
@@ -17,7 +17,8 @@ use crate::widgets::text::{prose, refusal};
 use crate::widgets::{badge, copyable};
 
 pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
-    let all = if visit.tenant.is_some() { visit.ask(ListDestinations {}).await? } else { Vec::new() };
+    let all = if visit.tenant.is_some() { visit.ask(ListDestinations { retired: true }).await? } else { Vec::new() };
+    let (retired, all): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| one.status == RETIRED);
     let request = ShowLastDays { destination: None, time_zone: Some(visit.preferences.zone.name().to_owned()) };
     let last_days = if all.is_empty() { Vec::new() } else { visit.ask(request).await? };
     let needs = if all.is_empty() { None } else { Some(visit.ask(ShowAttention {}).await?) };
@@ -38,7 +39,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
     let table =
         Table::new(["Partner", "State", "Last 30 days", "Last delivery", "Next due", "By month"], all.iter().map(row));
     let bundles = if visit.may::<ListPartners>() {
-        visit.ask(ListPartners {}).await.map(|all| all.items)
+        visit.ask(ListPartners::default()).await.map(|all| all.items)
     } else {
         Ok(Vec::new())
     };
@@ -47,13 +48,23 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
         @match bundles {
             Err(error) => (refusal(visit, error)),
             Ok(bundles) => { @for bundle in &bundles {
-                @if let Some(why) = bundle.problems.first().or(bundle.destinations.iter().find(|one| one.is_refused()).and_then(|one| one.why.as_ref())) {
-                    p.note.bad { b { "The bundle " (bundle.bundle.as_deref().unwrap_or_default()) " is refused: " } (prose(visit, why)) @for more in bundle.problems.iter().skip(1) { "\n" (prose(visit, more)) } }
+                @let is_whole = bundle.destinations.iter().all(|one| one.how == "refused");
+                @for why in &bundle.refused_destinations {
+                    p.note.bad { b { "In the bundle " (bundle.bundle.as_deref().unwrap_or_default()) } ", " (prose(visit, why)) }
+                }
+                @if let Some(why) = bundle.problems.first().or(bundle.destinations.iter().find(|one| one.is_refused() && (is_whole || !one.server.is_empty())).and_then(|one| one.why.as_ref())) {
+                    p.note.bad { b { @if is_whole { "The bundle " } @else { "A destination of the bundle " } (bundle.bundle.as_deref().unwrap_or_default()) " is refused: " } (prose(visit, why)) @for more in bundle.problems.iter().skip(1) { "\n" (prose(visit, more)) } }
                 }
             } }
         }
         div.card { (table.markup("No partner yet. Add the first one, and load this page again.")) }
         @if !all.is_empty() { (pager(visit, None)) }
+        @if !retired.is_empty() { details.card.folded {
+            summary { h2 { "Retired partners" } }
+            ul.steps { @for one in &retired {
+                li { a href=(visit.destination_link(one.destination)) { (one.name) } " " (prose(visit, one.why.as_deref().unwrap_or_default())) }
+            } }
+        } }
         details.card.folded open[all.is_empty()] {
             summary { h2 { "Add a partner" } }
             ol.steps {

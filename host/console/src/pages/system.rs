@@ -80,7 +80,8 @@ pub(super) async fn dead_letters(visit: &Visit<'_>) -> Result<Page> {
 
 pub(super) async fn tokens(visit: &Visit<'_>) -> Result<Page> {
     let tokens = visit.ask(ListTokens {}).await?;
-    let destinations = if visit.tenant.is_some() { visit.ask(ListDestinations {}).await? } else { Vec::new() };
+    let destinations =
+        if visit.tenant.is_some() { visit.ask(ListDestinations { retired: true }).await? } else { Vec::new() };
     let name_of = |id: &uuid::Uuid| {
         destinations.iter().find(|one| one.destination == *id).map_or_else(|| id.to_string(), |one| one.name.clone())
     };
@@ -168,12 +169,13 @@ pub(super) async fn database(visit: &Visit<'_>) -> Result<Page> {
     let body = html! {
         (card("State", &html! {
             @if state.on_hold || state.waiting.queued + state.waiting.owned > 0 {
-                p.note.bad { "The database was restored or failed over, and may have forgotten deliveries. Jobs wait until a person says what was lost." }
-                (release.button(visit))
+                p.note.bad { "The database was restored or failed over, and may have forgotten deliveries. Jobs wait until you recover those from the hosts' journals. If a journal is missing, ask the partners, and release the rest." }
+                div.buttons { @if state.on_hold { (super::recovery::form().button(visit)) } (release.button(visit)) }
             } @else if automation.iter().any(|line| line.waits) {
                 p.note.warn { "The jobs are released, but the entries below still wait for a statement of their own." }
             } @else { p.note.good { "No restore or failover holds deliveries back." } }
             dl {
+                @if let Some(environment) = state.environment { dt { "Environment" } dd { (environment) } }
                 dt { "System" } dd { code { (state.system) } }
                 dt { "Timeline" } dd { (state.timeline) }
                 dt { "Failovers" } dd { @if state.standing { "are accepted in advance" } @else { "hold all jobs back" } }

@@ -93,7 +93,9 @@ pub fn describe(examined: &ExaminedBundle) -> Described {
             .collect(),
         destinations: examined.destinations.iter().map(DescribedDestination::of).collect(),
         notes: examined.manifest.as_ref().map(Manifest::notes).unwrap_or_default(),
-        problems: examined.problems.iter().map(ToString::to_string).collect(),
+        problems: (examined.problems.iter().map(ToString::to_string))
+            .chain(examined.refused.iter().map(ToString::to_string))
+            .collect(),
     }
 }
 

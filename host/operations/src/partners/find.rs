@@ -84,9 +84,10 @@ fn not_found(bundles: &Bundles, asked: &str, ids: &BTreeSet<Uuid>, unread: Vec<S
 
 /// A server is not checked against a refused bundle, because the result would be mistaken for that of the contract in force.
 fn refused(bundle: &ExaminedBundle, status: &DestinationStatus) -> OperationError {
+    let part = if bundle.problems.is_empty() && !bundle.refused.is_empty() { "a part of " } else { "" };
     let (id, why) = (status.destination, status.why.as_deref().unwrap_or_default());
     let text = format!(
-        "hosts refuse the bundle {}, so {} cannot be checked: {why}\nThe server was not contacted, and nothing was recorded. Fix the bundle (`waybill plugin inspect` shows all its problems), then run: ",
+        "hosts refuse {part}the bundle {}, so {} cannot be checked: {why}\nThe server was not contacted, and nothing was recorded. Fix the bundle (`waybill plugin inspect` shows all its problems), then run: ",
         bundle.bundle, status.name
     );
     OperationError::conflict(
@@ -105,5 +106,6 @@ fn unread(bundles: &[ExaminedBundle]) -> Vec<String> {
     let unread = bundles.iter().filter(|bundle| bundle.destinations.is_empty());
     unread
         .flat_map(|bundle| bundle.problems.iter().map(move |problem| format!("{}: {problem}", bundle.bundle)))
+        .chain(bundles.iter().flat_map(|bundle| bundle.refused.iter().map(|one| format!("{}: {one}", bundle.bundle))))
         .collect()
 }

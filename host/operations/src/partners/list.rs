@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use waybill_store::Pool;
 
 use crate::bundles::{Bundles, DestinationStatus};
+use crate::destinations::{RETIRED, disabled_by};
 use crate::error::OperationError;
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -16,9 +17,12 @@ pub struct PartnerSummary {
     pub destinations: Vec<DestinationStatus>,
     /// What is wrong with it, each one sentence.
     pub problems: Vec<String>,
+    /// A sentence for each faulty destination that is refused by itself.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refused_destinations: Vec<String>,
 }
 
-pub async fn list(pool: &Pool, found: &Bundles) -> Result<Vec<PartnerSummary>, OperationError> {
+pub async fn list(pool: &Pool, found: &Bundles, with_retired: bool) -> Result<Vec<PartnerSummary>, OperationError> {
     let mut bundles = Vec::new();
     for bundle in &found.all {
         let destinations =
@@ -29,6 +33,7 @@ pub async fn list(pool: &Pool, found: &Bundles) -> Result<Vec<PartnerSummary>, O
             revision: bundle.manifest.as_ref().map(|manifest| manifest.revision.into()),
             destinations,
             problems: bundle.problems.iter().map(ToString::to_string).collect(),
+            refused_destinations: bundle.refused.iter().map(ToString::to_string).collect(),
         });
     }
     for state in found.without_bundle() {
@@ -38,6 +43,21 @@ pub async fn list(pool: &Pool, found: &Bundles) -> Result<Vec<PartnerSummary>, O
             revision: Some(state.revision.into()),
             destinations: vec![DestinationStatus::without_bundle(state)],
             problems: Vec::new(),
+            refused_destinations: Vec::new(),
+        });
+    }
+    let retired = waybill_store::retirements::retired(pool).await?;
+    if with_retired {
+        let without_bundle =
+            bundles.iter_mut().filter(|one| one.bundle.is_none()).flat_map(|one| &mut one.destinations);
+        for one in without_bundle.filter(|one| retired.contains(&one.destination)) {
+            (one.how, one.why) = (RETIRED.to_owned(), disabled_by(pool, one.destination).await?);
+        }
+    } else {
+        bundles.retain_mut(|bundle| {
+            let had_none = bundle.destinations.is_empty();
+            bundle.destinations.retain(|one| !retired.contains(&one.destination));
+            had_none || !bundle.destinations.is_empty() || !bundle.problems.is_empty()
         });
     }
     Ok(bundles)

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use waybill_bundle::{DESTINATIONS_FILE, MANIFEST_FILE};
+use waybill_bundle::MANIFEST_FILE;
 use waybill_plugin::Destination;
 use waybill_remote::{AccountKey, AccountKeyPurpose};
 use waybill_store::Timestamp;
@@ -111,7 +111,7 @@ pub async fn setup(
         },
         keys,
         queries: for_operator.then(|| destination.version().query_texts.clone()),
-        destinations_file: file(DESTINATIONS_FILE),
+        destinations_file: file(&destination.version().file),
         partner_file: file(MANIFEST_FILE),
     })
 }

@@ -16,7 +16,7 @@ use crate::server_check::findings_text;
 pub struct PartnerDetails {
     /// Its manifest, its contract in words, its components and its problems.
     pub bundle: Value,
-    /// Hosts do not serve this version.
+    /// Hosts do not serve this version, or not all of its destinations.
     pub refused: bool,
     pub destinations: Vec<DestinationDetails>,
     /// All of it in words.
@@ -47,7 +47,7 @@ pub async fn show(pool: &Pool, bundles: &Bundles, asked: &str) -> Result<Partner
         return Err(OperationError::not_found("NotFound", Message::new(text)).with("partner", asked));
     };
     let (destinations, described) = (bundles.statuses_with_reasons(pool, bundle).await?, describe(bundle));
-    let refused = !bundle.problems.is_empty() || destinations.iter().any(|(stands, _)| stands.is_refused());
+    let refused = !described.problems.is_empty() || destinations.iter().any(|(stands, _)| stands.is_refused());
     let text = in_words(&described, refused, &destinations);
     let details = |(stands, destination): (DestinationStatus, Option<&Destination>)| DestinationDetails {
         stands,
@@ -71,7 +71,8 @@ fn in_words(
 ) -> String {
     let mut text = described.in_words();
     if is_refused {
-        text = format!("REFUSED: hosts do not serve this version of the bundle.\n{text}");
+        let part = if destinations.iter().all(|(stands, _)| stands.is_refused()) { "" } else { "all destinations in " };
+        text = format!("REFUSED: hosts do not serve {part}this version of the bundle.\n{text}");
     }
     for (stands, destination) in destinations {
         text += &format!("\n\ndestination {}  {}\n", stands.destination, stands.name);

@@ -84,6 +84,13 @@ pub struct RevisionDigests {
     reader: Option<String>,
 }
 
+impl RevisionDigests {
+    pub fn has_same_plugins(&self, other: &Self) -> bool {
+        (&self.digests.builder, &self.digests.destination, &self.reader)
+            == (&other.digests.builder, &other.digests.destination, &other.reader)
+    }
+}
+
 impl Destination {
     pub(crate) fn new(entry: DestinationEntry, manifest: &Manifest) -> Self {
         let names = entry.queries.keys().cloned().collect();
@@ -248,6 +255,11 @@ impl Destination {
         self.source.examine(within).await
     }
 
+    /// It is equal for destinations whose queries need only one check together.
+    pub fn fingerprint_of_queries(&self) -> u64 {
+        self.source.fingerprint()
+    }
+
     /// A copy whose queries see the same data for as long as it lives.
     #[must_use]
     pub fn in_one_snapshot(&self, spool: &waybill_spool::Spool) -> Self {
@@ -274,14 +286,14 @@ impl Destination {
             .collect()
     }
 
-    /// The digests that must not change within one revision. A built-in plugin is represented by its name, because its
-    /// bytes change when the program is upgraded.
+    /// The digests that must not change within one revision. A built-in or shared plugin is represented by its name,
+    /// because its bytes change without the bundle.
     pub fn revision_digests(&self, manifest: &Manifest) -> RevisionDigests {
         let mut digests = self.digests.clone();
         for (component, digest) in
             [(&manifest.builder, &mut digests.builder), (&manifest.destination, &mut digests.destination)]
         {
-            if component.builtin().is_some() {
+            if !component.is_in_bundle() {
                 digest.clone_from(&component.file);
             }
         }

@@ -15,8 +15,9 @@ use crate::error::PluginError;
 use crate::sandbox::component::{self, CheckedComponent, InterfaceVersion};
 use crate::sandbox::engine;
 use waybill_bundle::{
-    BundleFacts, BundleFault, BundleIdentity, ComponentBytes, ComponentFile, DESTINATIONS_FILE, Limits, MANIFEST_FILE,
-    Manifest, Part, World, check_conflicts, parse_destinations, parse_with_files, read_component, read_text,
+    BundleFacts, BundleFault, BundleIdentity, ComponentBytes, ComponentFile, DatabaseFacts, DestinationTexts, Limits,
+    MANIFEST_FILE, Manifest, Part, RefusedDestination, World, check_conflicts, parse_destinations, parse_with_files,
+    read_component, read_text,
 };
 
 /// The contents and faults of a bundle.
@@ -28,6 +29,9 @@ pub struct ExaminedBundle {
     pub components: Vec<ExaminedComponent>,
     /// Their digests cover only the components that could be read.
     pub destinations: Vec<Destination>,
+    /// The faulty destinations, if others are left.
+    pub refused: Vec<RefusedDestination>,
+    /// The faults for which the whole bundle is refused.
     pub problems: Vec<BundleFault>,
 }
 
@@ -46,7 +50,7 @@ pub struct ExaminedComponent {
 /// Examines every bundle of a partners directory, sorted by name. If two bundles claim the same partner or destination,
 /// the later one gets the fault. `most` holds the operator's limits.
 pub fn examine_all(partners_dir: &Path, most: &Limits) -> Result<Vec<ExaminedBundle>, PluginError> {
-    examine_preferring(partners_dir, most, |_| ())
+    examine_preferring(partners_dir, most, None, |_| ())
 }
 
 /// Groups the bundles that share a partner name.
@@ -61,15 +65,17 @@ pub fn namesakes(directories: &[PathBuf]) -> Result<Vec<Vec<ExaminedBundle>>, Pl
     groups.map(|group| group.into_iter().map(|directory| examine(directory, true)).collect()).collect()
 }
 
-/// Like [`examine_all`], but in a conflict the bundle with the higher `rank` gets the fault.
+/// Like [`examine_all`], but in a conflict the bundle with the higher `rank` gets the fault. With a `database`, only
+/// its environment's destinations are read.
 pub fn examine_preferring<R: Ord>(
     partners_dir: &Path,
     most: &Limits,
+    database: Option<&DatabaseFacts>,
     rank: impl Fn(&ExaminedBundle) -> R,
 ) -> Result<Vec<ExaminedBundle>, PluginError> {
     let mut found = Vec::new();
     for directory in bundle_directories(partners_dir)? {
-        found.push((examine(&directory, true)?, directory));
+        found.push((examine_texts(&directory, Some(DestinationTexts::read(&directory)), database)?, directory));
     }
     found.sort_by_cached_key(|(examined, _)| rank(examined));
     let mut all: Vec<ExaminedBundle> = Vec::new();
@@ -79,9 +85,20 @@ pub fn examine_preferring<R: Ord>(
         {
             examined.problems.extend(manifest.within(most, &text).map_err(BundleFault::Document).err());
         }
-        let sound = all.iter().filter(|other| other.problems.is_empty()).filter_map(ExaminedBundle::holder);
-        let taken = examined.holder().and_then(|own| check_conflicts(own.partner, own.destinations, sound).err());
-        examined.problems.extend(taken);
+        let sound = || all.iter().filter(|other| other.problems.is_empty()).filter_map(ExaminedBundle::holder);
+        while let Some(fault) =
+            examined.holder().and_then(|own| check_conflicts(own.partner, own.destinations, sound()).err())
+        {
+            if let BundleFault::DestinationTaken { destination, .. } = fault
+                && examined.destinations.len() > 1
+            {
+                let taken = examined.destinations.extract_if(.., |one| one.id == destination);
+                examined.refused.extend(taken.map(|one| one.refused(fault.clone())));
+            } else {
+                examined.problems.push(fault);
+                break;
+            }
+        }
         all.push(examined);
     }
     all.sort_by(|one, other| one.bundle.cmp(&other.bundle));
@@ -90,6 +107,15 @@ pub fn examine_preferring<R: Ord>(
 
 /// Examines one bundle, with its `destinations.toml` if `with_destinations` is set. It blocks to read files.
 pub fn examine(directory: &Path, with_destinations: bool) -> Result<ExaminedBundle, PluginError> {
+    examine_texts(directory, with_destinations.then(|| DestinationTexts::read(directory)), None)
+}
+
+/// Examines one bundle as if it had these destinations.
+pub fn examine_texts(
+    directory: &Path,
+    texts: Option<Result<DestinationTexts, BundleFault>>,
+    database: Option<&DatabaseFacts>,
+) -> Result<ExaminedBundle, PluginError> {
     let engine = Engine::new(&engine::config()).map_err(PluginError::Engine)?;
     let bundle = directory.file_name().unwrap_or(directory.as_os_str()).to_string_lossy().into_owned();
     let mut examined = ExaminedBundle {
@@ -97,6 +123,7 @@ pub fn examine(directory: &Path, with_destinations: bool) -> Result<ExaminedBund
         manifest: None,
         components: Vec::new(),
         destinations: Vec::new(),
+        refused: Vec::new(),
         problems: Vec::new(),
     };
     let (manifest, spellings) = match read_text(directory, MANIFEST_FILE)
@@ -125,16 +152,21 @@ pub fn examine(directory: &Path, with_destinations: bool) -> Result<ExaminedBund
     member_builders.remove(&manifest.builder.file);
     let reader =
         manifest.answers().and_then(|answers| examined.component(&engine, directory, &answers.reader, World::Answers));
-    if with_destinations {
+    if let Some(texts) = texts {
         let none = Sha256([0; 32]);
         let (builder, destination) = (builder.unwrap_or(none), destination.unwrap_or(none));
         let described =
             BundleFacts { manifest: &manifest, spellings, builder, destination, reader, member_builders, directory };
-        match read_text(directory, DESTINATIONS_FILE)
-            .and_then(|text| parse_destinations(&text, &described).map_err(BundleFault::Document))
-        {
-            Ok(entries) => {
-                examined.destinations = entries.into_iter().map(|entry| Destination::new(entry, &manifest)).collect();
+        match texts.and_then(|texts| parse_destinations(&texts, &described, database).map_err(BundleFault::Document)) {
+            Ok(list) if list.entries.is_empty() => {
+                examined.problems.extend(list.refused.into_iter().map(|one| one.fault));
+                // A fault in [shared] is that of every destination.
+                examined.problems.dedup_by_key(|fault| fault.to_string());
+            }
+            Ok(list) => {
+                examined.destinations =
+                    list.entries.into_iter().map(|entry| Destination::new(entry, &manifest)).collect();
+                examined.refused = list.refused;
             }
             Err(fault) => examined.problems.push(fault),
         }

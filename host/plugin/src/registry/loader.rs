@@ -11,8 +11,9 @@ use tokio::time::Instant;
 use wasmtime::Engine;
 use wasmtime::component::{Component, Linker};
 use waybill_bundle::{
-    BundleError, BundleFacts, BundleFault, BundleIdentity, ComponentBytes, DESTINATIONS_FILE, DocumentTexts, Limits,
-    MANIFEST_FILE, Part, World, parse_destinations, parse_with_files, read_component, read_text,
+    BundleError, BundleFacts, BundleFault, BundleIdentity, ComponentBytes, DatabaseFacts, DestinationList,
+    DestinationTexts, DocumentTexts, Limits, MANIFEST_FILE, Part, World, parse_destinations, parse_with_files,
+    read_component, read_text,
 };
 use waybill_rules::job::facts::Sha256;
 
@@ -49,6 +50,8 @@ impl PluginSettings {
 #[derive(Clone)]
 pub struct Plugins {
     shared: Arc<SharedParts>,
+    /// Without it, the destinations of all environments are loaded.
+    database: Option<Arc<DatabaseFacts>>,
 }
 
 struct SharedParts {
@@ -91,7 +94,14 @@ impl Plugins {
                 compilers,
                 most: settings.most,
             }),
+            database: None,
         })
+    }
+
+    /// A copy that loads only the destinations that this database takes.
+    #[must_use]
+    pub fn for_database(&self, database: Arc<DatabaseFacts>) -> Self {
+        Self { shared: Arc::clone(&self.shared), database: Some(database) }
     }
 
     /// Loads one bundle. Compiling a JavaScript or Python plugin takes from a few seconds to two minutes.
@@ -116,10 +126,10 @@ impl Plugins {
         compiling: Compiling,
     ) -> Result<Bundle, BundleError> {
         let shown = directory.file_name().unwrap_or(directory.as_os_str()).to_string_lossy().into_owned();
-        let shared = Arc::clone(&self.shared);
+        let plugins = self.clone();
         let path = directory.to_owned();
         let loading =
-            tokio::task::spawn_blocking(move || load_bundle(&shared, &path, with_destinations, compiling)).await;
+            tokio::task::spawn_blocking(move || load_bundle(&plugins, &path, with_destinations, compiling)).await;
         let fault = match loading {
             Ok(Ok((bundle, sources))) => match futures::FutureExt::boxed(settings_check::check(bundle, &sources)).await
             {
@@ -165,7 +175,7 @@ impl Bundle {
 }
 
 fn load_bundle(
-    shared: &SharedParts,
+    Plugins { shared, database }: &Plugins,
     directory: &Path,
     with_destinations: bool,
     compiling: Compiling,
@@ -180,7 +190,7 @@ fn load_bundle(
         return Err(BundleFault::OnePart { part });
     }
     // The documents are read first, so that their faults are reported without waiting for the compiler.
-    let destinations_text = if with_destinations { Some(read_text(directory, DESTINATIONS_FILE)?) } else { None };
+    let destinations_text = with_destinations.then(|| DestinationTexts::read(directory)).transpose()?;
     let read = |part, file| manifest.has(part).then(|| read_component(directory, file)).transpose();
     let builder = read(Part::Builder, &manifest.builder)?;
     let destination = read(Part::Destination, &manifest.destination)?;
@@ -199,14 +209,18 @@ fn load_bundle(
         member_builders: others.iter().map(|read| (read.file.clone(), read.sha256)).collect(),
         directory,
     };
-    let entries = match &destinations_text {
-        Some(text) => parse_destinations(text, &described).map_err(BundleFault::Document)?,
-        None => Vec::new(),
+    let DestinationList { entries, refused } = match &destinations_text {
+        Some(texts) => parse_destinations(texts, &described, database.as_deref()).map_err(BundleFault::Document)?,
+        None => DestinationList::default(),
     };
+    if let Some(first) = refused.first().filter(|_| entries.is_empty()) {
+        return Err(first.fault.clone());
+    }
     let destinations = entries.into_iter().map(|entry| Arc::new(Destination::new(entry, &manifest))).collect();
 
     let warnings = [&builder, &destination, &reader].into_iter().flatten().chain(&others);
-    let warnings = warnings.filter_map(|read| frozen_javascript::warning(&read.file, &read.bytes)).collect();
+    let warnings = warnings.filter_map(|read| frozen_javascript::warning(&read.file, &read.bytes));
+    let warnings = warnings.chain(destinations_text.as_ref().and_then(|texts| texts.warning.clone())).collect();
     let link_builder = |read: ComponentBytes| {
         let file = read.file.clone();
         shared.builders.get_or_link(read.sha256, || {
@@ -243,6 +257,7 @@ fn load_bundle(
         partner: manifest.partner.clone(),
         manifest,
         destinations,
+        refused,
         prepared: Arc::new(Prepared {
             engine: shared.engine.clone(),
             declarations: Declarations::default(),

@@ -6,6 +6,7 @@
 pub(crate) mod examine;
 pub(crate) mod loader;
 mod reader_check;
+mod refusals;
 pub(crate) mod scan;
 pub(crate) mod served;
 pub(crate) mod settings_check;

@@ -1,7 +1,7 @@
 //! Detects changes in the partners directory by the content of its files.
 //!
-//! A bundle consists of its `.toml` and `.wasm` files and the files that its two documents name. Keys and passwords beside
-//! them are never read here. A file's digest is reused while its metadata is unchanged, but only after two reads have
+//! A bundle consists of its `.toml` and `.wasm` files, its destinations' files, and the files that those name. Keys and
+//! passwords are never read here. A file's digest is reused while its metadata is unchanged, but only after two reads have
 //! agreed: a write within one clock tick of the first read does not change the metadata.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -38,7 +38,7 @@ struct Read {
     digest: Sha256,
     /// Two reads under this stamp gave the same digest.
     confirmed: bool,
-    /// For a manifest, the file names under `[files]`. For `destinations.toml`, those of its calendars.
+    /// For a manifest, its `[files]` and shared components. For destinations, their calendars.
     names: Vec<String>,
 }
 
@@ -71,6 +71,10 @@ impl Scanner {
                 Vec::new()
             }
         };
+        match waybill_bundle::destination_files(directory) {
+            Ok(names) => files.extend(names.iter().map(|name| directory.join(name))),
+            Err(error) => add(error.to_string().as_bytes()),
+        }
         let mut index = 0;
         while let Some(file) = &files.get(index).cloned() {
             index += 1;
@@ -101,8 +105,13 @@ impl Scanner {
         let digest = Sha256(sha2::Sha256::digest(&bytes).into());
         let text = || waybill_rules::text::decode(bytes).unwrap_or_default();
         let names = match file.file_name().and_then(|name| name.to_str()) {
-            Some(waybill_bundle::MANIFEST_FILE) => waybill_bundle::option_file_names(&text()),
-            Some(waybill_bundle::DESTINATIONS_FILE) => waybill_bundle::calendar_file_names(&text()),
+            Some(waybill_bundle::MANIFEST_FILE) => {
+                let text = text();
+                [waybill_bundle::option_file_names(&text), waybill_bundle::shared_component_files(&text)].concat()
+            }
+            _ if file.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("toml")) => {
+                waybill_bundle::calendar_file_names(&text())
+            }
             _ => Vec::new(),
         };
         let confirmed = before.is_some_and(|before| before.digest == digest);
@@ -116,13 +125,13 @@ pub fn declared_tenants(partners_dir: &Path) -> Result<Vec<(uuid::Uuid, Option<S
     Ok(bundle_directories(partners_dir)?.iter().flat_map(|bundle| waybill_bundle::declared_tenants(bundle)).collect())
 }
 
-/// Hidden entries and plain files are not bundles.
+/// Hidden entries, plain files and the folder of shared components are not bundles.
 pub(crate) fn bundle_directories(partners_dir: &Path) -> Result<Vec<PathBuf>, PluginError> {
     let failed = |source| PluginError::Partners { directory: partners_dir.to_owned(), source };
     let mut directories = Vec::new();
     for entry in std::fs::read_dir(partners_dir).map_err(failed)? {
         let path = entry.map_err(failed)?.path();
-        if path.is_dir() && !is_hidden(&path) {
+        if path.is_dir() && !is_hidden(&path) && !waybill_bundle::is_components_folder(&path) {
             directories.push(path);
         }
     }

@@ -43,22 +43,34 @@ pub(crate) async fn check(mut bundle: Bundle, texts: &DocumentTexts) -> Result<B
     }
     for (name, value) in bundle.manifest.options.iter().filter(|_| bundle.destinations.is_empty()) {
         if let Some(what) = bundle.setting_fault(name, value) {
-            return Err(texts.setting_fault(0, name, what));
+            return Err(texts.setting_fault(None, name, what));
         }
     }
-    for (index, destination) in bundle.destinations.iter().enumerate() {
-        try_settings(&bundle, destination).await.map_err(|(name, what)| texts.setting_fault(index, &name, what))?;
-        for (position, member) in bundle.manifest.members().iter().enumerate() {
-            try_member(&bundle, destination, member).await.map_err(|(name, what)| {
-                if destination.setting(&name).is_some() && !member.options.contains_key(&name) {
-                    texts.setting_fault(index, &name, about(member, &what))
-                } else {
-                    texts.member_fault(position, &name, about(member, &what))
-                }
-            })?;
+    for destination in bundle.destinations.clone() {
+        if let Err(fault) = check_destination(&bundle, &destination, texts).await {
+            bundle.refuse(destination.id, fault);
         }
     }
-    Ok(bundle)
+    bundle.whole_fault().map_or(Ok(bundle), Err)
+}
+
+async fn check_destination(
+    bundle: &Bundle,
+    destination: &Destination,
+    texts: &DocumentTexts,
+) -> Result<(), BundleFault> {
+    let version = Some(destination.version());
+    try_settings(bundle, destination).await.map_err(|(name, what)| texts.setting_fault(version, &name, what))?;
+    for (position, member) in bundle.manifest.members().iter().enumerate() {
+        try_member(bundle, destination, member).await.map_err(|(name, what)| {
+            if destination.setting(&name).is_some() && !member.options.contains_key(&name) {
+                texts.setting_fault(version, &name, about(member, &what))
+            } else {
+                texts.member_fault(position, &name, about(member, &what))
+            }
+        })?;
+    }
+    Ok(())
 }
 
 fn about(member: &Member, what: &str) -> String {
@@ -103,7 +115,7 @@ impl Bundle {
             let mut curable = Vec::new();
             for (name, what) in faults {
                 if is_set(&name) {
-                    return Err(texts.setting_fault(0, &name, what));
+                    return Err(texts.setting_fault(None, &name, what));
                 }
                 if !curable.contains(&what) {
                     curable.push(what);

@@ -15,12 +15,15 @@ pub(in crate::cli) struct List {
     /// List only this tenant's destinations, without their bundles. A token for one tenant gets that list by itself.
     #[arg(long, value_name = "TENANT")]
     tenant: Option<String>,
+    /// Also list the retired destinations.
+    #[arg(long)]
+    retired: bool,
 }
 
 impl List {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         if self.tenant.is_none() {
-            match backend.ask(&Tenant::NONE, None, partners::ListPartners {}).await {
+            match backend.ask(&Tenant::NONE, None, partners::ListPartners { retired: self.retired }).await {
                 Ok(found) => {
                     output.answer(&found.items, || told(&found.items, &found.directory))?;
                     return Ok(Ended::Done);
@@ -30,13 +33,17 @@ impl List {
                 Err(error) => return Err(error),
             }
         }
-        crate::cli::destination::List { tenant: Tenant { typed: self.tenant } }.run(backend, output).await
+        crate::cli::destination::List { tenant: Tenant { typed: self.tenant }, retired: self.retired }
+            .run(backend, output)
+            .await
     }
 }
 
 fn told(bundles: &[PartnerSummary], directory: &str) -> String {
     if bundles.is_empty() {
-        return format!("no bundles in {directory}; add one: waybill partner add --help");
+        return format!(
+            "no bundles in {directory}; add one: waybill partner add --help\nRetired partners are listed with --retired."
+        );
     }
     let mut table = Table::new();
     table.load_style(UTF8_HORIZONTAL_ONLY).set_header([
@@ -61,8 +68,10 @@ fn told(bundles: &[PartnerSummary], directory: &str) -> String {
             below.extend(one.next_after(&stands).map(|next| format!("After fixing {}: {next}", one.name)));
         }
         if listed.destinations.is_empty() {
-            table.add_row([bundle, &revision, "", "", "refused", ""]);
+            let status = if listed.problems.is_empty() { "only for other environments" } else { "refused" };
+            table.add_row([bundle, &revision, "", "", status, ""]);
         }
+        below.extend(listed.refused_destinations.iter().map(|why| format!("{bundle}: {why}")));
         // The first problem is already in the table, next to each destination.
         for problem in listed.problems.iter().skip(usize::from(!listed.destinations.is_empty())) {
             let told = shortened(problem);

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::Context as _;
-use waybill_bundle::{DocumentTexts, MANIFEST_FILE, read_text};
+use waybill_bundle::{DestinationTexts, DocumentTexts, MANIFEST_FILE, read_text};
 use waybill_operations::partners::describe;
 use waybill_plugin::{PluginSettings, Plugins, examine};
 
@@ -53,7 +53,8 @@ impl Inspect {
         let mut described = describe(&examined);
         let now = waybill_telemetry::wall_clock();
         let mut warnings: Vec<_> = examined.destinations.iter().flat_map(|one| one.schedule_warnings(now)).collect();
-        if described.problems.is_empty() {
+        let mut serves_others = false;
+        if examined.problems.is_empty() {
             // Some faults show only when the components are linked.
             let own = tempfile::tempdir().context("no temporary directory for compiled components could be created")?;
             let cache_dir = self.compiled.directory().unwrap_or_else(|| own.path().join("compiled"));
@@ -62,12 +63,18 @@ impl Inspect {
                 if operated { plugins.load_one(&directory).await } else { plugins.load_alone(&directory).await };
             warnings.extend(loaded.iter().flat_map(waybill_plugin::Bundle::warnings));
             if let Some(bundle) = loaded.as_ref().ok().filter(|_| !operated) {
-                let texts =
-                    DocumentTexts { manifest: read_text(&directory, MANIFEST_FILE)?, destinations: String::new() };
+                let texts = DocumentTexts {
+                    manifest: read_text(&directory, MANIFEST_FILE)?,
+                    destinations: DestinationTexts::default(),
+                };
                 match bundle.check_options(&texts).await {
                     Ok(curable) => warnings.extend(curable.iter().map(|what| format!("{UNLESS}: {what}"))),
                     Err(fault) => described.problems.push(fault.to_string()),
                 }
+            }
+            if let Some(bundle) = loaded.as_ref().ok().filter(|bundle| !bundle.refused.is_empty()) {
+                described.problems = bundle.refused.iter().map(ToString::to_string).collect();
+                serves_others = true;
             }
             described.problems.extend(loaded.err().map(|refused| refused.fault.to_string()));
         }
@@ -79,6 +86,7 @@ impl Inspect {
                 (true, false) => {
                     "Sound: a host would serve it once the operator adds destinations.toml (destinations.example.toml shows how)."
                 }
+                (false, _) if serves_others => "Refused: a host would serve only its other destinations.",
                 (false, _) => "Refused: a host would not serve it.",
             };
             format!("{}\n{end}{}", described.in_words(), if serves { UNKNOWN } else { "" })

@@ -19,11 +19,11 @@ impl Plugins {
     }
 
     pub async fn load_one(&self, directory: &Path) -> Result<Bundle, BundleError> {
-        self.0.load_one(directory).await.map(Bundle::of)
+        self.0.load_one(directory).await.and_then(whole)
     }
 
     pub async fn load_compiled(&self, directory: &Path) -> Result<Bundle, BundleError> {
-        self.0.load_compiled(directory).await.map(Bundle::of)
+        self.0.load_compiled(directory).await.and_then(whole)
     }
 
     pub async fn load_alone(&self, directory: &Path) -> Result<Bundle, BundleError> {
@@ -62,6 +62,14 @@ impl Registry {
 
     pub fn destinations(&self) -> Vec<Uuid> {
         self.0.destinations()
+    }
+}
+
+/// The released shape has no place for refused destinations, so one of them refuses the bundle.
+fn whole(bundle: waybill_plugin::Bundle) -> Result<Bundle, BundleError> {
+    match bundle.refused.first() {
+        Some(first) => Err(BundleError { bundle: bundle.directory.clone(), fault: first.fault.clone() }),
+        None => Ok(Bundle::of(bundle)),
     }
 }
 

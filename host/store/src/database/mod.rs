@@ -5,6 +5,7 @@ pub mod clock;
 pub mod connection;
 mod connection_cache;
 mod connector;
+pub mod environment;
 pub mod error;
 pub mod found;
 pub mod installation;

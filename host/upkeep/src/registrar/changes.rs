@@ -20,7 +20,7 @@ pub enum BundleChange {
     Removed {
         bundle: String,
     },
-    /// The bundle was refused. If `serving` is true, its previous version stays in service.
+    /// The bundle, or one of its destinations, was refused. If `serving` is true, its previous version stays in service.
     Refused {
         bundle: String,
         why: String,

@@ -16,6 +16,7 @@ use waybill_rules::job::status::Role;
 use waybill_store::hosts::HEARTBEAT;
 use waybill_store::versions::{self, Mismatch, Occasion, ServedVersion, ServingHost};
 
+use super::state::with_only;
 use super::{Registrar, RegistrarError};
 
 /// A comparison that takes longer was held up by an outage of the database.
@@ -94,7 +95,13 @@ impl Registrar {
         let ServedDestination { bundle, destination } = served;
         let mut difference = mismatch.difference;
         if self.pool.role() != Role::Recovery && mismatch.may_take_effect && !mismatch.is_in_force {
-            match self.join(&[Arc::clone(bundle)], |_| occasion).await? {
+            let alone = with_only(bundle, |one| one.id == destination.id);
+            let mut joined = self.join(alone.as_slice(), |_| occasion).await?;
+            // Destinations that have swapped their names can only be written together.
+            if joined.is_err() && bundle.destinations.len() > 1 {
+                joined = self.join(&[Arc::clone(bundle)], |_| occasion).await?.or(joined);
+            }
+            match joined {
                 Ok(_) => {
                     let why = if mismatch.is_recorded {
                         "no running host has the database's version, or it is an older one"
@@ -109,7 +116,7 @@ impl Registrar {
                     );
                     return Ok(None);
                 }
-                Err((_, refusal)) => difference = Some(refusal.to_string()),
+                Err(refusal) => difference = Some(refusal.fault.to_string()),
             }
         }
         if !mismatch.is_recorded {
@@ -121,6 +128,8 @@ impl Registrar {
     /// Says why this host presents a newly loaded destination to the database.
     pub(super) fn occasion(&self, destination: &Destination) -> Occasion {
         match self.registry.find(destination.id) {
+            // A plan shows what a running host would do.
+            None if self.pool.is_dry_run() => Occasion::Edit,
             None => Occasion::Start,
             Some(old) if old.destination.version().digest == destination.version().digest => Occasion::Reconnected,
             Some(_) => Occasion::Edit,

@@ -111,7 +111,7 @@ pub(super) fn newer_in_database(bundle: &Bundle, answers: &[(Uuid, JoinOutcome)]
 
 /// Explains in one sentence why the database refused the destination, if it did.
 pub fn registration_problem(manifest: &Manifest, destination: &Destination, joining: &JoinOutcome) -> Option<String> {
-    let (id, name) = (destination.id, &destination.name);
+    let (id, name, file) = (destination.id, &destination.name, &destination.version().file);
     match joining {
         JoinOutcome::Joined | JoinOutcome::Older { .. } => None,
         JoinOutcome::SameRevision { differ } => {
@@ -124,14 +124,14 @@ pub fn registration_problem(manifest: &Manifest, destination: &Destination, join
             ))
         }
         JoinOutcome::Foreign => Some(format!(
-            "the destination {id} ({name}) belongs to another tenant or partner in the database, and an id cannot be reused; give it a new one in destinations.toml"
+            "the destination {id} ({name}) belongs to another tenant or partner in the database, and an id cannot be reused; give it a new one in {file}"
         )),
         JoinOutcome::NameTaken { by } => Some(format!(
-            "the tenant {} already has a destination named {name:?}, {by}; if this is the same destination, give it that id in destinations.toml, so that it keeps its history and sends no row again. Otherwise choose another name. If no bundle has that one any more, disable it (`waybill partner disable {by}`): once it has no open jobs, its name is free",
+            "the tenant {} already has a destination named {name:?}, {by}; if this is the same destination, give it that id in {file}, so that it keeps its history and sends no row again. Otherwise choose another name. If no bundle has that one any more, disable it (`waybill partner disable {by}`): once it has no open jobs, its name is free",
             destination.tenant
         )),
         JoinOutcome::Unfit { why } => Some(format!(
-            "the database cannot store the settings of the destination {id} from partner.toml and destinations.toml ({why}); look for a very long value"
+            "the database cannot store the settings of the destination {id} from partner.toml and {file} ({why}); look for a very long value"
         )),
     }
 }
@@ -159,11 +159,9 @@ fn file_of<'a>(manifest: &'a Manifest, part: &'a str) -> &'a str {
 /// Returns true if the same manifest appears with different plugins. The served bundle may then have been read half
 /// copied.
 pub(super) fn may_be_half_copied(served: &Bundle, now: &Bundle) -> bool {
-    let plugins = |bundle: &Bundle| {
-        let first = bundle.destinations.first()?;
-        Some((first.digests.builder.clone(), first.digests.destination.clone(), first.version().reader_digest.clone()))
-    };
-    served.manifest.sha256 == now.manifest.sha256 && plugins(served) != plugins(now)
+    let digests = |bundle: &Bundle| Some(bundle.destinations.first()?.revision_digests(&bundle.manifest));
+    served.manifest.sha256 == now.manifest.sha256
+        && digests(served).zip(digests(now)).is_some_and(|(served, now)| !served.has_same_plugins(&now))
 }
 
 pub(super) fn warn_of_weaknesses(bundle: &Bundle) {
@@ -176,7 +174,7 @@ pub(super) fn warn_of_weaknesses(bundle: &Bundle) {
     let of_members = manifest.member_builders().into_iter().filter(|one| one.file != manifest.builder.file);
     let reader = manifest.answers().map(|answers| &answers.reader);
     for component in [&manifest.builder, &manifest.destination].into_iter().chain(of_members).chain(reader) {
-        if component.sha256.is_none() && component.builtin().is_none() {
+        if component.sha256.is_none() && component.is_in_bundle() {
             tracing::warn!(
                 bundle = bundle.directory,
                 file = component.file,

@@ -7,17 +7,22 @@
 //! - Bundles that need compiling come last, one at a time, while the scans go on.
 //! - A bundle that is refused because another one has its partner name, or a destination's id or name, is tried again
 //!   at each scan.
-//! - A fault in one bundle affects only that bundle. Any other error fails the run, and the next run tries again. An
-//!   unreadable partners directory changes nothing.
+//! - A fault in one bundle or destination affects only that one. Any other error fails the run, and the next run tries
+//!   again. An unreadable partners directory changes nothing.
 //!
 //! Hosts that share a database do not switch versions together: each follows its own directory.
 //!
+//! `environment` follows the database's environment, and `admission` decides what is served of a loaded bundle.
 //! `joining` writes a bundle's destinations to the database, `comparison` compares the served versions with those in
 //! force, and `rivals` chooses between bundles with the same partner name.
 
+mod admission;
 mod changes;
 mod comparison;
+pub(crate) mod environment;
 mod joining;
+pub(crate) mod on_record;
+pub(crate) mod proposal;
 pub(crate) mod rivals;
 mod start;
 mod state;
@@ -31,15 +36,13 @@ use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_bundle::{BundleError, BundleFault};
-use waybill_plugin::{Bundle, BundleDigests, Destination, PluginError, Plugins, Registry, Scanner};
+use waybill_plugin::{Bundle, BundleDigests, PluginError, Plugins, Registry, Scanner};
 use waybill_rules::job::facts::Sha256;
-use waybill_store::versions::Occasion;
-use waybill_store::{self as store, JoinOutcome, Pool, PresentedVersion, StoreError};
+use waybill_store::{self as store, Pool, StoreError};
 
 pub use self::changes::BundleChange;
 pub use self::joining::registration_problem;
-use self::joining::{destination_row, may_be_half_copied, newer_in_database, refusal, warn_of_weaknesses};
-use self::state::{BlockedBundle, BundleState, Candidate, Compilation, State, conflict};
+use self::state::{BundleState, Candidate, Compilation, State};
 
 /// The most transactions in which one scan registers new bundles. With fewer bundles than this, each gets its own.
 const BATCHES: usize = 32;
@@ -56,9 +59,6 @@ pub struct Registrar {
     stop: CancellationToken,
     state: Mutex<State>,
 }
-
-/// The result for each destination, or the index and fault of the first bundle that the database refuses.
-type JoinResult = Result<Vec<(Uuid, JoinOutcome)>, (usize, BundleFault)>;
 
 /// The results of a run so far.
 #[derive(Default)]
@@ -127,9 +127,9 @@ impl Registrar {
         compiling.chain(state.uncompiled.keys()).map(|directory| directory_name(directory)).collect()
     }
 
-    /// Returns the reason for each bundle that is refused at present, or `None` while a run is under way.
+    /// Returns the reason for each bundle or destination that is refused at present, or `None` while a run is under way.
     pub fn refusals(&self) -> Option<Vec<String>> {
-        Some(self.state.try_lock().ok()?.known.values().filter_map(|known| known.refusal.clone()).collect())
+        Some(self.state.try_lock().ok()?.known.values().flat_map(|known| known.refusals.clone()).collect())
     }
 
     /// Scans and applies all changes. It returns when nothing is left to compile.
@@ -177,6 +177,13 @@ impl Registrar {
             Ok(found) => found,
             Err(error) => return run.fail(error),
         };
+        let environment = state.database.environment;
+        let has_to_load = found.iter().any(|(at, now)| state.known.get(at).is_none_or(|known| known.contents != *now));
+        // Without the database nothing is loaded, but a removed bundle is still dropped.
+        let may_load = self.follow_database(state, has_to_load).await.map_err(|error| run.fail(error.into())).is_ok();
+        if state.database.environment != environment {
+            read_ahead.clear();
+        }
         let before = state.last_scan.replace(found.clone()).unwrap_or_default();
         state.uncompiled.retain(|directory, contents| found.get(directory) == Some(&*contents));
         if let Some(compiling) = state.compiling.take_if(|one| found.get(&one.directory) != Some(&one.contents)) {
@@ -189,7 +196,8 @@ impl Registrar {
             .iter()
             .filter(|(directory, contents)| {
                 let known = state.known.get(*directory);
-                is_stable(directory)
+                may_load
+                    && is_stable(directory)
                     && known.is_none_or(|known| known.contents != **contents)
                     && !state.is_to_be_compiled(directory, **contents)
             })
@@ -207,11 +215,12 @@ impl Registrar {
             self.update_registry(state);
             run.report(BundleChange::Removed { bundle: directory_name(&directory) });
         }
+        let plugins = &self.loader(state);
         for batch in new.chunks(new.len() / BATCHES + 1) {
             let loading = batch.iter().map(|(directory, _)| {
                 let ready = read_ahead.remove(directory);
                 async move {
-                    if let Some(bundle) = ready { Ok(bundle) } else { self.plugins.load_compiled(directory).await }
+                    if let Some(bundle) = ready { Ok(bundle) } else { plugins.load_compiled(directory).await }
                 }
             });
             let loaded = futures::future::join_all(loading).await;
@@ -244,7 +253,7 @@ impl Registrar {
         if state.compiling.is_none()
             && let Some((directory, contents)) = state.uncompiled.pop_first()
         {
-            let (plugins, path) = (self.plugins.clone(), directory.clone());
+            let (plugins, path) = (self.loader(state), directory.clone());
             let task = tokio::spawn(async move { plugins.load_one(&path).await });
             state.compiling = Some(Compilation { directory, contents, task });
         }
@@ -263,7 +272,7 @@ impl Registrar {
         match (self.contents_of(state, &directory).await, loaded) {
             (Err(error), _) => run.fail(error),
             (Ok(now), _) if now != contents => {}
-            (Ok(_), Ok(bundle)) => return Some(Candidate { directory, contents, bundle: Arc::new(bundle) }),
+            (Ok(_), Ok(bundle)) => return Some(Candidate::new(directory, contents, Arc::new(bundle))),
             (Ok(_), Err(refused)) => refuse(state, run, directory, contents, None, &refused),
         }
         None
@@ -279,8 +288,7 @@ impl Registrar {
             let mut waiting = Vec::new();
             for (directory, known) in state.known.iter().filter(|(directory, known)| is_there(directory, known)) {
                 if let Some(blocked) = &known.blocked {
-                    let (contents, bundle) = (known.contents, Arc::clone(&blocked.bundle));
-                    waiting.push(Candidate { directory: directory.clone(), contents, bundle });
+                    waiting.push(Candidate::new(directory.clone(), known.contents, Arc::clone(blocked)));
                 }
             }
             if waiting.is_empty() || !self.admit(state, run, waiting).await {
@@ -289,105 +297,8 @@ impl Registrar {
         }
     }
 
-    /// Serves the candidates in place of their previous versions, and refuses those that conflict. Returns true if any
-    /// is served.
-    async fn admit(&self, state: &mut State, run: &mut RunReport, mut candidates: Vec<Candidate>) -> bool {
-        let mut answers = Vec::new();
-        while !candidates.is_empty() {
-            let bundles: Vec<_> = candidates.iter().map(|candidate| Arc::clone(&candidate.bundle)).collect();
-            let (index, fault) = match conflict(state, &candidates) {
-                Some(conflict) => conflict,
-                None => match self.join(&bundles, |one| self.occasion(one)).await {
-                    Ok(Ok(joined)) => {
-                        answers = joined;
-                        break;
-                    }
-                    Ok(Err(refused)) => refused,
-                    Err(error) => {
-                        run.fail(error);
-                        return false;
-                    }
-                },
-            };
-            // The other candidates are then checked again, because this one's old version keeps its names and ids.
-            let Candidate { directory, contents, bundle } = candidates.remove(index);
-            if state
-                .known
-                .get_mut(&directory)
-                .and_then(|known| known.served.take_if(|served| may_be_half_copied(served, &bundle)))
-                .is_some()
-            {
-                tracing::error!(
-                    bundle = bundle.directory,
-                    "the served revision has turned up with other plugins, so it may have been read while it was copied; its jobs wait"
-                );
-                self.update_registry(state);
-            }
-            let blocked = matches!(
-                fault,
-                BundleFault::NameTaken { .. } | BundleFault::PartnerTaken { .. } | BundleFault::DestinationTaken { .. }
-            );
-            let refused = BundleError { bundle: bundle.directory.clone(), fault };
-            let blocked = blocked.then(|| BlockedBundle { bundle, why: refused.to_string() });
-            refuse(state, run, directory, contents, blocked, &refused);
-        }
-        let any = !candidates.is_empty();
-        let mut changed = Vec::new();
-        for Candidate { directory, contents, bundle } in candidates {
-            let (name, revision) = (directory_name(&directory), bundle.manifest.revision);
-            warn_of_weaknesses(&bundle);
-            let newer = newer_in_database(&bundle, &answers);
-            let known = BundleState { refusal: None, contents, served: Some(Arc::clone(&bundle)), blocked: None };
-            let old = state.known.insert(directory, known).and_then(|known| known.served);
-            changed.extend(old.is_some().then_some(bundle));
-            run.report(match (newer, old) {
-                (Some(in_database), _) => BundleChange::Older { bundle: name, revision, in_database },
-                (None, Some(_)) => BundleChange::Replaced { bundle: name, revision },
-                (None, None) => BundleChange::Added { bundle: name, revision },
-            });
-        }
-        if any {
-            self.update_registry(state);
-        }
-        // Jobs that the old version's rules deferred may be able to start now.
-        for destination in changed.iter().flat_map(|bundle| &bundle.destinations) {
-            if let Err(error) = store::wake_waiting(&self.pool, destination.tenant, destination.id).await {
-                run.fail(error.into());
-            }
-        }
-        any
-    }
-
     fn update_registry(&self, state: &State) {
-        self.registry.replace(state.known.values().filter_map(|known| known.served.clone()).collect());
-    }
-
-    /// Writes the destinations of these bundles to the database, either all or none.
-    async fn join(
-        &self,
-        bundles: &[Arc<Bundle>],
-        occasion: impl Fn(&Destination) -> Occasion,
-    ) -> Result<JoinResult, RegistrarError> {
-        let (mut all, mut presented, host) = (Vec::new(), BTreeMap::new(), self.serving_host());
-        for (index, bundle) in bundles.iter().enumerate() {
-            for destination in &bundle.destinations {
-                let version = comparison::served_version(bundle, destination, occasion(destination));
-                let tenant_name = destination.tenant_name.as_ref();
-                presented.insert(destination.id, PresentedVersion { host: &host, tenant_name, version });
-                match destination_row(bundle, destination) {
-                    Ok(joined) => all.push(joined),
-                    Err(error) => {
-                        let what = format!("the destination {} cannot be written as JSON: {error}", destination.id);
-                        return Ok(Err((index, BundleFault::OnRecord { what })));
-                    }
-                }
-            }
-        }
-        let answers = joining::join(&self.pool, &all, &presented).await?;
-        let refused = answers.iter().find_map(|(id, joining)| {
-            bundles.iter().enumerate().find_map(|(index, bundle)| Some((index, refusal(bundle, *id, joining)?)))
-        });
-        Ok(refused.map_or(Ok(answers), Err))
+        self.registry.replace(state.known.values().flat_map(BundleState::in_service).cloned().collect());
     }
 
     async fn read_directory(&self, state: &mut State) -> Result<BundleDigests, RegistrarError> {
@@ -428,16 +339,16 @@ fn refuse(
     run: &mut RunReport,
     directory: PathBuf,
     contents: Sha256,
-    blocked: Option<BlockedBundle>,
+    blocked: Option<Arc<Bundle>>,
     refused: &BundleError,
 ) {
     let bundle = directory_name(&directory);
     let old = state.known.remove(&directory);
-    let logged_before = old.as_ref().filter(|old| old.contents == contents).and_then(|old| old.blocked.as_ref());
-    let logged = blocked.as_ref().zip(logged_before).is_some_and(|(now, before)| now.why == before.why);
-    let served = old.and_then(|old| old.served);
-    let serving = served.is_some();
-    state.known.insert(directory, BundleState { refusal: Some(refused.to_string()), contents, served, blocked });
+    let refusals = vec![refused.to_string()];
+    let logged = old.as_ref().is_some_and(|old| old.contents == contents && old.refusals == refusals);
+    let (served, kept) = old.map(|old| (old.served, old.kept)).unwrap_or_default();
+    let serving = served.as_ref().is_some_and(|served| !served.destinations.is_empty());
+    state.known.insert(directory, BundleState { refusals, contents, served, kept, blocked });
     if !logged {
         run.report(BundleChange::Refused { bundle, why: refused.to_string(), serving });
     }

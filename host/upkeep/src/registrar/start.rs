@@ -19,9 +19,10 @@ impl Registrar {
         let second_scan_at = Instant::now() + gap;
         let mut state = self.state.lock().await;
         let directories: Vec<_> = state.last_scan.iter().flat_map(|found| found.keys().cloned()).collect();
+        let plugins = &self.loader(&state);
         let loads = stream::iter(directories).map(|directory| async move {
             // The second scan loads a failed bundle again, and reports the error.
-            let bundle = self.plugins.load_compiled(&directory).await.ok()?;
+            let bundle = plugins.load_compiled(&directory).await.ok()?;
             Some((directory, bundle))
         });
         state.read_ahead = loads.buffer_unordered(AT_ONCE).filter_map(std::future::ready).collect().await;

@@ -5,13 +5,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tokio::task::JoinHandle;
-use waybill_bundle::{BundleError, BundleFault, check_conflicts};
-use waybill_plugin::{Bundle, BundleDigests, Scanner};
+use waybill_bundle::{BundleError, BundleFault, DatabaseFacts, check_conflicts};
+use waybill_plugin::{Bundle, BundleDigests, Destination, Scanner};
 use waybill_rules::job::facts::Sha256;
 
 #[derive(Default)]
 pub(super) struct State {
     pub scanner: Scanner,
+    /// As it was when bundles were last loaded.
+    pub database: Arc<DatabaseFacts>,
     pub comparison: super::comparison::Comparison,
     /// What the previous scan found, if there was one.
     pub last_scan: Option<BundleDigests>,
@@ -43,18 +45,30 @@ impl State {
 
 /// The state of a bundle's directory when it was last accepted or refused.
 pub(super) struct BundleState {
-    pub refusal: Option<String>,
+    /// Why the bundle is refused, or single destinations of it.
+    pub refusals: Vec<String>,
     pub contents: Sha256,
     /// The version that is served, which is the newest one that was not refused.
     pub served: Option<Arc<Bundle>>,
-    /// A version that was refused because another bundle has its name or id. It is served once that conflict ends.
-    pub blocked: Option<BlockedBundle>,
+    /// Earlier versions, each with only those destinations that have been refused since.
+    pub kept: Vec<Arc<Bundle>>,
+    /// A version that is refused, wholly or in part, because another has a name or id. It is tried again at each scan.
+    pub blocked: Option<Arc<Bundle>>,
 }
 
-pub(super) struct BlockedBundle {
-    pub bundle: Arc<Bundle>,
-    /// The reason that was last logged.
-    pub why: String,
+impl BundleState {
+    pub fn in_service(&self) -> impl Iterator<Item = &Arc<Bundle>> {
+        self.served.iter().chain(&self.kept)
+    }
+}
+
+/// The bundle with only the wanted destinations, if it has any.
+pub(super) fn with_only(bundle: &Arc<Bundle>, is_wanted: impl Fn(&Arc<Destination>) -> bool) -> Option<Arc<Bundle>> {
+    let mut part = Arc::clone(bundle);
+    if !bundle.destinations.iter().all(&is_wanted) {
+        Arc::make_mut(&mut part).destinations.retain(is_wanted);
+    }
+    (!part.destinations.is_empty()).then_some(part)
 }
 
 pub(super) struct Compilation {
@@ -67,7 +81,15 @@ pub(super) struct Compilation {
 pub(super) struct Candidate {
     pub directory: PathBuf,
     pub contents: Sha256,
+    pub loaded: Arc<Bundle>,
+    /// What the conflicts found so far have left of it.
     pub bundle: Arc<Bundle>,
+}
+
+impl Candidate {
+    pub fn new(directory: PathBuf, contents: Sha256, loaded: Arc<Bundle>) -> Self {
+        Self { directory, contents, bundle: Arc::clone(&loaded), loaded }
+    }
 }
 
 /// Finds the first candidate whose partner name or destination is taken, either by an earlier candidate or by a served

@@ -11,6 +11,7 @@ use uuid::Uuid;
 use waybill_bundle::Manifest;
 use waybill_plugin::{Destination, examine};
 use waybill_remote::sftp::KeyPair;
+use waybill_rules::environment::Environment;
 use waybill_source::Dialect;
 
 use super::access::Entries;
@@ -32,6 +33,7 @@ pub(super) struct Draft {
     pub name: String,
     pub id: Uuid,
     pub tenant: ChosenTenant,
+    pub environment: Option<Environment>,
     pub endpoint: Entries,
     /// The `[api]` of the manifest, if the address is an API's.
     pub api: Option<String>,
@@ -166,15 +168,7 @@ impl Draft {
     }
 
     fn destinations(&self, extent: Extent) -> String {
-        let lines = |entries: Entries| {
-            entries.iter().map(|(key, value)| format!("{key} = {value}")).collect::<Vec<_>>().join("\n")
-        };
-        let mut entry: Entries = vec![
-            ("id", self.id.to_string().into()),
-            ("name", self.name.as_str().into()),
-            ("tenant", self.tenant.id.to_string().into()),
-        ];
-        entry.extend(self.tenant.name.clone().map(|name| ("tenant_name", name.into())));
+        let mut entry = identity(self.id, &self.name, &self.tenant, self.environment);
         entry.extend(self.schedule.time_zone.as_deref().map(|zone| ("time_zone", zone.into())));
         entry.extend(self.endpoint.clone());
         entry.extend(
@@ -195,7 +189,7 @@ impl Draft {
                     );
                 }
             }
-            format!("[destination.queries.rows]\n{}\n\n", lines(entries))
+            format!("[destination.queries.rows]\n{}\n\n", lines(&entries))
         });
         let is_numbered = self.file.example().is_some() || self.file_name_within(extent).contains("{serial");
         let serial =
@@ -212,17 +206,30 @@ impl Draft {
         };
         let keeping = self.keeping.rules(!self.file.has_query());
         let schedule = self.schedule.entries().filter(|_| extent == Extent::Whole);
-        let schedule = schedule.map(|entries| format!("\n[[destination.schedule]]\n{}\n", lines(entries)));
+        let schedule = schedule.map(|entries| format!("\n[[destination.schedule]]\n{}\n", lines(&entries)));
         let schedule = schedule.unwrap_or_else(|| EXPECTED.to_owned());
         format!(
             "# Where the files go, and where their rows come from. The ids never change; secrets are only named here.\n\n\
              [[destination]]\n{}\n\n{}\
              [destination.rules]\n# A job with any other parameter is rejected.\nscope = {}\n{files}{balance}{serial}{keeping}{schedule}",
-            lines(entry),
+            lines(&entry),
             query.unwrap_or_default(),
             Value::from(Vec::from_iter(self.parameters()))
         )
     }
+}
+
+/// The first keys of a destination.
+pub(super) fn identity(id: Uuid, name: &str, tenant: &ChosenTenant, environment: Option<Environment>) -> Entries {
+    let mut entry: Entries =
+        vec![("id", id.to_string().into()), ("name", name.into()), ("tenant", tenant.id.to_string().into())];
+    entry.extend(tenant.name.clone().map(|name| ("tenant_name", name.into())));
+    entry.extend(environment.map(|environment| ("environment", environment.name().into())));
+    entry
+}
+
+pub(super) fn lines(entries: &[(&str, Value)]) -> String {
+    entries.iter().map(|(key, value)| format!("{key} = {value}")).collect::<Vec<_>>().join("\n")
 }
 
 /// The mode of a file without secrets, before the umask.

@@ -79,6 +79,9 @@ pub(super) struct EndpointOptions {
     /// The server that the host key belongs to.
     #[arg(skip)]
     server: Option<(String, u16)>,
+    /// The bundle exists, so the routes of an API are those of its manifest.
+    #[arg(skip)]
+    pub has_routes: bool,
 }
 
 impl EndpointOptions {
@@ -123,6 +126,13 @@ impl EndpointOptions {
             Address::Bucket { .. } if self.region.is_none() && self.store.is_none() => {
                 let missing = "a bucket needs --region or --store";
                 self.region = Some(prompt.require("In which AWS region is the bucket?", missing, any_text)?);
+            }
+            Address::Api { origin, target, .. } if self.has_routes => {
+                if !target.trim_matches('/').is_empty() {
+                    bail!(UsageError(format!(
+                        "the bundle has its paths under [api] in partner.toml; end the address after {origin}"
+                    )));
+                }
             }
             Address::Api { .. } => self.https.ask_for_routes(prompt)?,
             Address::Container { .. } => self.azure.complete(prompt)?,
@@ -334,6 +344,7 @@ fn unreached(error: &ConnectError) -> OperationError {
 pub(super) fn in_terms_of_options(problem: &str) -> String {
     let option = [
         ("`read_back_mib = 0` under", "--no-read-back"),
+        ("has `all_rows`", "--from or --all-rows"),
         ("`password_method", "--password-method"),
         ("`old_algorithms`", "--old-algorithms"),
         ("`passphrase_file`", "--passphrase-file, or --jump-passphrase-file for the jump host"),

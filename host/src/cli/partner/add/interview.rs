@@ -374,7 +374,7 @@ fn without_the_files(problem: &str) -> String {
     start.and_then(|start| problem.get(..start)).map_or_else(|| in_terms_of_options(problem), str::to_owned)
 }
 
-fn agreeing(report: CheckReport, proposed: &[String], prompt: Prompt) -> anyhow::Result<Vec<Finding>> {
+pub(super) fn agreeing(report: CheckReport, proposed: &[String], prompt: Prompt) -> anyhow::Result<Vec<Finding>> {
     let Some(kind) = report.refusal else { return Ok(report.findings) };
     let why = in_terms_of_options(&report.problem.clone().unwrap_or_else(|| {
         format!("the server does not do what this bundle needs:\n{}", findings_text(&report.findings))

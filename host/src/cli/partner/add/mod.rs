@@ -12,6 +12,7 @@ mod endpoint;
 mod example;
 mod file;
 mod ftps;
+mod further;
 mod https;
 mod interview;
 mod keeping;
@@ -29,6 +30,7 @@ use serde_json::json;
 use uuid::Uuid;
 use waybill_operations::{Message, OperationError};
 use waybill_plugin::examine_all;
+use waybill_rules::environment::Environment;
 use waybill_service::config::Config;
 
 use self::bundle::{Draft, cannot_write};
@@ -42,12 +44,13 @@ Examples:
   waybill partner add bank --example sepa
   waybill partner add acme --to sftp://alder@sftp.acme.example/inbox --key-file acme.key --host-key SHA256:… \\
       --from-env CRM_URL --sql-file orders.sql --schedule 06:00 --time-zone Europe/Berlin --no-input
+  waybill partner add acme --bundle acme --environment production    (a further destination with the same query)
 
 In a terminal, it asks for what the options leave open, checks each answer at once, and shows the first lines of the \
 file. Without a terminal, the query is prepared by its database, but not run. The server is checked with scratch files, \
 which are removed again. A term of the contract that nobody answers is not promised.
 
-Exit code 0: added; 2: an answer is missing or wrong; 4: the partner exists, the host key is not confirmed, or the server \
+Exit code 0: added; 2: an answer is missing or wrong; 3: no such bundle; 4: the partner exists, the host key is not confirmed, or the server \
 or the query cannot be used as described; 5: the server or the database could not be reached. Unless it is 0, no bundle \
 is written.";
 
@@ -66,9 +69,16 @@ pub(super) fn shorten_help(argument: clap::Arg) -> clap::Arg {
 pub(in crate::cli) struct Add {
     /// The partner's name: a-z, 0-9 and `-`.
     ///
-    /// Its bundle and its destination are called the same.
+    /// Its bundle and its destination are called the same. With --bundle, it names only the destination.
     #[arg(value_parser = partner_name)]
     name: String,
+    /// Add a destination to this bundle, with the same file, query, schedule and rules.
+    #[arg(long, conflicts_with_all = ["FileOptions", "ScheduleOptions", "Answers", "KeepingOptions"])]
+    #[arg(conflicts_with_all = ["statement", "row_key", "method", "delivered", "refused", "status_route"])]
+    bundle: Option<String>,
+    /// Serve it only where the database is for this: development, test, staging or production.
+    #[arg(long, value_name = "NAME")]
+    environment: Option<Environment>,
     /// Whose data it gets: a name or an id. A new name makes a new tenant. Not needed while there is at most one.
     #[arg(long, env = "WAYBILL_TENANT")]
     tenant: Option<String>,
@@ -96,11 +106,15 @@ impl Add {
     pub async fn run(self, config: &Config, embedded: bool, output: Output) -> anyhow::Result<Ended> {
         let (partners, prompt) = (&config.directories.partners, Prompt::new(self.no_input || output.is_json()));
         std::fs::create_dir_all(partners).with_context(|| cannot_write(partners))?;
+        if let Some(bundle) = self.bundle.clone() {
+            return Box::pin(self.add_to(&bundle, config, prompt, embedded, output)).await;
+        }
         refuse_existing(&self.name, config)?;
         let draft = Draft {
             name: self.name,
             id: Uuid::new_v4(),
             tenant: tenant::choose(partners, self.tenant.as_deref())?,
+            environment: self.environment,
             endpoint: Vec::new(),
             api: None,
             new_key: None,
@@ -145,9 +159,18 @@ fn refuse_existing(name: &str, config: &Config) -> Result<(), OperationError> {
             || bundle.destinations.iter().any(|destination| destination.name == name)
     });
     let Some(holder) = holder else { return Ok(()) };
-    let path = partners.join(holder.bundle);
-    let text = format!("{} already has the name {name}; edit the files there, or choose another name", path.display());
+    let path = partners.join(&holder.bundle);
+    let text = format!(
+        "{} already has the name {name}; edit the files there, or choose another name. To give it a further destination, add --bundle {}",
+        path.display(),
+        holder.bundle
+    );
     Err(OperationError::conflict("Exists", Message::new(text)))
+}
+
+/// The command without which no database takes a destination of this environment.
+fn naming(environment: Environment, embedded: &str) -> String {
+    format!("waybill migrate{embedded} --environment {environment}    # once, and only on the {environment} database")
 }
 
 fn added(draft: &Draft, bundle: &Path, embedded: bool, is_checked: bool) -> String {
@@ -155,7 +178,8 @@ fn added(draft: &Draft, bundle: &Path, embedded: bool, is_checked: bool) -> Stri
     let embedded =
         if embedded || draft.query.as_ref().is_some_and(|query| query.is_embedded) { " --embedded" } else { "" };
     let of_tenant = if tenant.is_only { String::new() } else { format!(" --tenant {}", tenant.typed()) };
-    let mut next = vec![format!("waybill serve{embedded}    # a host that is running picks it up within seconds")];
+    let mut next = Vec::from_iter(draft.environment.map(|environment| naming(environment, embedded)));
+    next.push(format!("waybill serve{embedded}    # a host that is running picks it up within seconds"));
     if !is_checked {
         let when = if draft.new_key.is_some() {
             "once they have installed the key"

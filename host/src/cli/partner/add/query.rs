@@ -53,7 +53,7 @@ pub(super) struct QueryOptions {
     sql_file: Option<PathBuf>,
     /// All rows that the query reads belong to this tenant, so it needs no `:tenant`.
     #[arg(long)]
-    all_rows: bool,
+    pub all_rows: bool,
     /// The columns that identify a row, such as `id`. Rows that have left are then withheld from later files.
     ///
     /// The query can use `:delivered_until`, the time up to which everything has been delivered.
@@ -80,7 +80,7 @@ pub(super) struct Query {
 impl QueryOptions {
     /// Returns a query that reads nothing, with which the database can be tried before the real one is known.
     pub fn ask_for_database(&mut self, prompt: Prompt, config: &Config) -> anyhow::Result<Query> {
-        if self.from.is_none() && self.from_env.is_none() && self.from_file.is_none() {
+        if !self.has_database() {
             let question = "Which database has the rows? (postgres://USER@HOST/NAME, mysql://…, $NAME for a variable with that, or `embedded`)";
             let parse = |text: &str| match text.strip_prefix('$') {
                 Some(variable) => Ok((None, Some(variable.to_owned()))),
@@ -180,6 +180,22 @@ impl QueryOptions {
         Ok(())
     }
 
+    pub const fn has_database(&self) -> bool {
+        self.from.is_some() || self.from_env.is_some() || self.from_file.is_some()
+    }
+
+    /// Has this database prepare the queries that a destination shares with others.
+    pub async fn check_database(&self, destination: &Destination, prompt: Prompt) -> Result<(), OperationError> {
+        for query in destination.describe_queries(DESCRIBE_WITHIN).await {
+            match query.columns {
+                Err(SourceError::Unreachable { .. }) if self.from.as_deref() == Some("embedded") => {}
+                Err(error) => return Err(refusal(&error, prompt)),
+                Ok(_) => {}
+            }
+        }
+        Ok(())
+    }
+
     pub fn forget_database(&mut self) {
         (self.from, self.from_env, self.from_file) = (None, None, None);
     }
@@ -251,16 +267,16 @@ impl Query {
                 fault.map_or(Ok(columns), |fault| Err(OperationError::conflict("QueryRefused", refused(fault))))
             }
             Err(SourceError::Unreachable { .. }) if self.is_embedded => Ok(None),
-            Err(error) => {
-                let message = Message::new(format!("{error}{}", prompt.giving_up("\nNo bundle was written.")));
-                Err(match error.remedy() {
-                    None | Some(Remedy::Person) => OperationError::conflict("QueryRefused", message),
-                    Some(Remedy::Reachable | Remedy::AnotherAttempt) => {
-                        OperationError::try_again("QueryNotAsked", message)
-                    }
-                })
-            }
+            Err(error) => Err(refusal(&error, prompt)),
         }
+    }
+}
+
+fn refusal(error: &SourceError, prompt: Prompt) -> OperationError {
+    let message = Message::new(format!("{error}{}", prompt.giving_up("\nNo bundle was written.")));
+    match error.remedy() {
+        None | Some(Remedy::Person) => OperationError::conflict("QueryRefused", message),
+        Some(Remedy::Reachable | Remedy::AnotherAttempt) => OperationError::try_again("QueryNotAsked", message),
     }
 }
 

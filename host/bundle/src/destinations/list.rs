@@ -1,0 +1,227 @@
+//! Finds the destinations in a bundle's files, and reads each by itself, so that a faulty one does not affect the others.
+
+use std::collections::{BTreeSet, HashMap};
+
+use uuid::Uuid;
+use waybill_rules::environment::Environment;
+
+use super::refused::RefusedDestination;
+use super::shared::{self, SharedKeys};
+use super::texts::{DestinationTexts, FOLDER, fault_in};
+use super::version::BundleFacts;
+use super::written::Position;
+use super::{DestinationEntry, FILE};
+use crate::document::{Document, DocumentError, SHARED_OFFSET, unknown_key};
+use crate::error::BundleFault;
+
+/// What a database contributes to the choice of a bundle's destinations.
+#[derive(Debug, Clone, Default)]
+pub struct DatabaseFacts {
+    pub environment: Option<Environment>,
+    /// The tenant and name of each destination on record. They tell an original from a copy with the same id.
+    pub names: HashMap<Uuid, (Uuid, String)>,
+}
+
+/// The destinations of a bundle. Those of other environments are in neither list.
+#[derive(Debug, Default)]
+pub struct DestinationList {
+    pub entries: Vec<DestinationEntry>,
+    pub refused: Vec<RefusedDestination>,
+}
+
+/// Reads the destinations that `database` takes, or else those of all environments. It fails only if
+/// `destinations.toml` as a whole cannot be read.
+pub fn parse(
+    texts: &DestinationTexts,
+    bundle: &BundleFacts<'_>,
+    database: Option<&DatabaseFacts>,
+) -> Result<DestinationList, DocumentError> {
+    let FoundEntries { mut all, mut refused, shared_tenant } = find(texts)?;
+    let here = database.and_then(|database| database.environment);
+    all.retain(|one| one.environment().ok().flatten().zip(here).is_none_or(|(own, here)| own == here));
+    let mut by_id: HashMap<Uuid, Vec<&FoundEntry<'_>>> = HashMap::new();
+    let mut tenants: HashMap<Environment, BTreeSet<Uuid>> = HashMap::new();
+    for one in &all {
+        if let Some(id) = one.uuid("id") {
+            by_id.entry(id).or_default().push(one);
+        }
+        if one.shared_unfiltered_query().is_some() {
+            tenants.entry(one.counts_for()).or_default().extend(one.uuid("tenant"));
+        }
+    }
+    let read = |one: &FoundEntry<'_>| {
+        let environment = one.environment()?;
+        let mut entry = super::read(&one.document, bundle)?;
+        one.file.clone_into(&mut entry.version.file);
+        database.map_or(Ok(()), |database| one.check_environment(environment, database.environment))?;
+        one.check_id(entry.id, by_id.get(&entry.id).map_or(&[], Vec::as_slice), database)?;
+        let is_only_tenant = tenants.get(&one.counts_for()).is_none_or(|all| all.len() == 1);
+        if !shared_tenant.map_or(is_only_tenant, |tenant| tenant == entry.tenant) {
+            one.check_other_tenant()?;
+        }
+        Ok(entry)
+    };
+    let mut entries = Vec::new();
+    for one in &all {
+        match read(one) {
+            Ok(entry) => entries.push(entry),
+            Err(error) => refused.push(one.refused(error)),
+        }
+    }
+    Ok(DestinationList { entries, refused })
+}
+
+/// The id and name of the tenant of each destination, as far as they can be read.
+pub(crate) fn tenants_in(texts: &DestinationTexts) -> Vec<(Uuid, Option<String>)> {
+    let all = find(texts).into_iter().flat_map(|found| found.all);
+    all.filter_map(|one| Some((one.uuid("tenant")?, one.text("tenant_name").map(str::to_owned)))).collect()
+}
+
+struct FoundEntries<'t> {
+    all: Vec<FoundEntry<'t>>,
+    /// The files that cannot be read.
+    refused: Vec<RefusedDestination>,
+    shared_tenant: Option<Uuid>,
+}
+
+/// One `[[destination]]` with the shared keys, not yet checked.
+struct FoundEntry<'t> {
+    file: &'t str,
+    document: Document<'t>,
+}
+
+fn find(texts: &DestinationTexts) -> Result<FoundEntries<'_>, DocumentError> {
+    let main = Document::parse(FILE, &texts.main, false)?;
+    let shared = SharedKeys::read(&main, &texts.main)?;
+    let (mut all, mut refused) = (entries_of(FILE, &main, &shared, !texts.others.is_empty())?, Vec::new());
+    for (file, text) in &texts.others {
+        let entries = text.as_ref().map_err(BundleFault::clone).and_then(|text| {
+            let document = Document::parse(FOLDER, text, false);
+            document.and_then(|one| entries_of(file, &one, &shared, false)).map_err(|error| fault_in(file, error))
+        });
+        match entries {
+            Ok(entries) => all.extend(entries),
+            Err(fault) => {
+                refused.push(RefusedDestination { id: None, tenant: None, name: None, file: file.clone(), fault })
+            }
+        }
+    }
+    Ok(FoundEntries { all, refused, shared_tenant: shared.tenant() })
+}
+
+fn entries_of<'t>(
+    file: &'t str,
+    document: &Document<'t>,
+    shared: &SharedKeys<'t>,
+    may_be_empty: bool,
+) -> Result<Vec<FoundEntry<'t>>, DocumentError> {
+    if document.has(&["id"]) {
+        return Err(document.fault(&["id"], "a destination's keys stand below the line `[[destination]]`; add it"));
+    }
+    for key in document.table().keys() {
+        let key: &str = key.get_ref();
+        match key {
+            shared::TABLE if file != FILE => return Err(document.fault(&[key], format!("[shared] belongs in {FILE}"))),
+            shared::TABLE | "destination" => {}
+            _ => return Err(document.fault(&[key], unknown_key(key, &["destination", shared::TABLE]))),
+        }
+    }
+    let fault = |what: &str| Err(document.fault(&["destination"], what));
+    match document.table().get("destination").map(|list| list.get_ref().as_array()) {
+        Some(Some(list)) if !list.is_empty() => {
+            Ok(list.iter().map(|entry| FoundEntry { file, document: shared.complete(document, entry) }).collect())
+        }
+        Some(None) => fault("each destination begins with `[[destination]]`, in double brackets"),
+        _ if may_be_empty => Ok(Vec::new()),
+        Some(Some(_)) => fault("there are no destinations; add a [[destination]]"),
+        None => fault("the key `destination` is missing; add a [[destination]]"),
+    }
+}
+
+impl FoundEntry<'_> {
+    fn text(&self, key: &str) -> Option<&str> {
+        self.document.text_at(&["destination", "0", key])
+    }
+
+    fn uuid(&self, key: &str) -> Option<Uuid> {
+        self.text(key)?.parse().ok()
+    }
+
+    fn fault(&self, key: &str, what: String) -> DocumentError {
+        Position { document: &self.document }.fault(&[key], what)
+    }
+
+    fn environment(&self) -> Result<Option<Environment>, DocumentError> {
+        let named = self.text("environment").map(str::parse::<Environment>).transpose();
+        named.map_err(|unknown| self.fault("environment", unknown.to_string()))
+    }
+
+    fn counts_for(&self) -> Environment {
+        Environment::or_production(self.environment().ok().flatten())
+    }
+
+    fn check_environment(&self, own: Option<Environment>, here: Option<Environment>) -> Result<(), DocumentError> {
+        let what = match here {
+            _ if Environment::takes(here, own) => return Ok(()),
+            Some(here) => format!(
+                "this database is for {here}, and a destination without an `environment` may be a real partner; add `environment = \"production\"` if it is, and otherwise `environment = \"{here}\"`"
+            ),
+            None => "this destination has an `environment`, and the database does not know its own; tell it with `waybill migrate --environment NAME`".to_owned(),
+        };
+        Err(self.fault("environment", what))
+    }
+
+    /// Of several entries with one id, only that is taken which alone has the tenant and name on record. The order of
+    /// the files must not decide who gets a destination's rows.
+    fn check_id(&self, id: Uuid, holders: &[&Self], database: Option<&DatabaseFacts>) -> Result<(), DocumentError> {
+        let mut others = holders.iter().filter(|other| !std::ptr::eq(**other, self)).peekable();
+        let Some(file) = others.peek().map(|other| other.file) else { return Ok(()) };
+        let on_record = database.and_then(|database| database.names.get(&id));
+        let is_on_record = |one: &Self| {
+            on_record
+                .is_some_and(|(tenant, name)| one.uuid("tenant") == Some(*tenant) && one.text("name") == Some(name))
+        };
+        if is_on_record(self) && !others.any(|other| is_on_record(other)) {
+            return Ok(());
+        }
+        let what = format!(
+            "the id {id} is already used by another destination, in {file}; give each its own, and leave this id to the older one"
+        );
+        Err(self.fault("id", what))
+    }
+
+    /// The name of a query that has its `all_rows`, its text and its database from `[shared]`.
+    fn shared_unfiltered_query(&self) -> Option<&str> {
+        let queries = self.document.value_at(&["destination", "0", "queries"])?.get_ref().as_table()?;
+        let (name, _) = queries.iter().find(|(_, query)| {
+            let query = query.get_ref();
+            let mut keys =
+                ["all_rows", "sql", "url", "url_file", "url_env"].into_iter().filter_map(|key| query.get(key));
+            query.get("all_rows").is_some_and(|all| all.get_ref().as_bool() == Some(true))
+                && keys.all(|value| value.span().start >= SHARED_OFFSET)
+        })?;
+        Some(name.get_ref())
+    }
+
+    /// `all_rows` states that the rows belong to one tenant, so no other may inherit it.
+    fn check_other_tenant(&self) -> Result<(), DocumentError> {
+        let Some(query) = self.shared_unfiltered_query() else { return Ok(()) };
+        let what = format!(
+            "the shared query {query:?} has `all_rows`, so several tenants would get the same rows; let it use :tenant instead, or give this destination its own database. If this tenant may see all those rows, write `all_rows = true` under [destination.queries.{query}]"
+        );
+        Err(self.fault("tenant", what))
+    }
+
+    fn refused(&self, error: DocumentError) -> RefusedDestination {
+        RefusedDestination {
+            id: self.uuid("id"),
+            tenant: self.uuid("tenant"),
+            name: self.text("name").map(|name| name.chars().take(200).collect()),
+            file: self.file.to_owned(),
+            fault: fault_in(self.file, error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
