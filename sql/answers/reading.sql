@@ -11,7 +11,8 @@ BEGIN
     SELECT id FROM destinations WHERE id = ANY (served) AND NOT EXISTS (SELECT FROM answer_folders WHERE destination_id = id) ON CONFLICT DO NOTHING;
     SELECT folder.destination_id, coalesce(requested_at > tried_at, requested_at IS NOT NULL) INTO destination, was_requested
     FROM unnest(served, digests) AS own (id, digest)
-    JOIN destinations ON destinations.id = own.id AND rules #>> '{answers,digest}' = own.digest AND enabled AND attention_since IS NULL
+    JOIN destinations ON destinations.id = own.id AND rules #>> '{answers,digest}' = own.digest
+                         AND (enabled OR is_retired(own.id)) AND attention_since IS NULL
     JOIN answer_folders AS folder ON folder.destination_id = own.id
     WHERE coalesce(expires_at < clock_timestamp(), true)
       AND (tried_at IS NULL OR requested_at > tried_at OR destinations.updated_at > tried_at

@@ -38,12 +38,19 @@ SELECT kind, destination_id, job_id, subject,
        (SELECT attention_why FROM destinations WHERE id = destination_id AND kind = 'needs_attention') AS why, NULL::uuid AS answer_id
 FROM (TABLE concerns UNION ALL TABLE awaited_statements UNION ALL TABLE unclear_answers) AS concern
 -- What a standing order is about to replace needs no person.
-WHERE kind <> 'order_blocked'
-   OR NOT EXISTS (SELECT FROM export_jobs AS job, standing_order_outlook(job) AS outlook WHERE job.id = job_id AND outlook.verdict = 'due')
+WHERE (kind <> 'order_blocked'
+       OR NOT EXISTS (SELECT FROM export_jobs AS job, standing_order_outlook(job) AS outlook WHERE job.id = job_id AND outlook.verdict = 'due'))
+  -- These only hold up later jobs, and a retired destination gets none.
+  AND NOT (kind IN ('order_blocked', 'serial_held', 'standing_order_held', 'rows_held', 'unknown_file') AND is_retired(destination_id))
+UNION ALL
+SELECT 'retired_owes', destination, NULL, subject, why, NULL FROM retirement_concerns()
+UNION ALL
+SELECT 'schedule_stuck', destination_id, NULL, name, repeated_clash, NULL FROM schedules WHERE repeated_clash IS NOT NULL
 UNION ALL
 SELECT kind, destination_id, job_id, subject, why, NULL FROM long_name_waits
 UNION ALL
 SELECT kind, destination_id, job_id, subject, (SELECT problem FROM answers WHERE id = answer_id), answer_id FROM answer_troubles
+WHERE kind <> 'answers_not_fetched' OR NOT is_retired(destination_id) OR (awaited_answers(destination_id)).files > 0
 UNION ALL
 SELECT kind, destination, NULL, subject, why, NULL FROM row_findings() WHERE is_concern;
 COMMENT ON VIEW open_concerns IS 'Everything that needs a person, apart from the problems of single files.';

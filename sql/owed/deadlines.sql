@@ -28,7 +28,8 @@ GRANT EXECUTE ON FUNCTION judge_deadlines TO waybill_recovery;
 CREATE FUNCTION follow_expected_files(destination uuid, wanted jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    IF wanted IS NULL THEN
+    UPDATE retirements SET expected = wanted WHERE destination_id = destination;
+    IF FOUND OR wanted IS NULL THEN
         DELETE FROM expected_files WHERE destination_id = destination;
         RETURN;
     END IF;

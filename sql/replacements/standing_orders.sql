@@ -32,7 +32,7 @@ BEGIN
         RETURN;
     END IF;
     SELECT * INTO in_force FROM standing_orders WHERE destination_id = failed.destination_id ORDER BY id DESC LIMIT 1;
-    IF coalesce(in_force.times, 0) = 0
+    IF coalesce(in_force.times, 0) = 0 OR is_retired(failed.destination_id)
        OR EXISTS (SELECT FROM export_jobs
                   WHERE tenant_id = failed.tenant_id AND delivery_key = failed.delivery_key AND created_at > failed.created_at) THEN
         RETURN;

@@ -18,6 +18,10 @@ DECLARE
     wanted record;
     former removed_schedules;
 BEGIN
+    UPDATE retirements SET schedules = definitions WHERE destination_id = destination;
+    IF FOUND THEN
+        RETURN;
+    END IF;
     -- A schedule that has lost its name or its scope counts as removed, until another one continues it below.
     WITH gone AS (
         DELETE FROM schedules AS known
@@ -98,7 +102,7 @@ BEGIN
         END IF;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION follow_schedules IS 'Makes these the schedules of a destination. Each continues the chain of periods that it has or inherits.';
+COMMENT ON FUNCTION follow_schedules IS 'Makes these the schedules of a destination. Each continues the chain of periods that it has or inherits. A retired destination gets them when it is resumed.';
 REVOKE ALL ON FUNCTION follow_schedules FROM PUBLIC;
 
 CREATE FUNCTION create_period_job(

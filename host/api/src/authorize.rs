@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 use uuid::Uuid;
 use waybill_operations::tenants::{self, TenantError};
-use waybill_operations::{Input, Message, OperationError, RefusalKind, ids};
+use waybill_operations::{Input, Message, OperationError, RefusalKind, destinations, ids};
 use waybill_rules::access::{AccessRole, Grants};
 use waybill_store::Pool;
 
@@ -31,6 +31,22 @@ pub(crate) async fn tenant(pool: &Pool, grants: &Grants, typed: Option<&str>) ->
         };
         OperationError::refused(RefusalKind::Invalid, "TenantUnclear", message)
     })
+}
+
+/// The tenants that a list covers if it names none: all that the caller may see, or the one that has the named destination.
+/// Empty if the caller has only one tenant, or if the request needs a single one and that is unclear.
+pub(crate) async fn tenants_of_list(pool: &Pool, grants: &Grants, input: &Map<String, Value>) -> Result<Vec<Uuid>> {
+    let field = |name| input.get(name).and_then(Value::as_str);
+    let has_one = grants.tenants(AccessRole::Reader).is_some_and(|tenants| tenants.len() < 2);
+    if has_one || grants.destinations().is_some() || field("job").is_some() {
+        return Ok(Vec::new());
+    }
+    let mut visible: Vec<_> = tenants::list(pool).await?.iter().map(|tenant| tenant.id).collect();
+    visible.retain(|tenant| grants.allow(AccessRole::Reader, Some(*tenant)));
+    let Some(typed) = field("destination") else { return Ok(visible) };
+    let mut meant = destinations::states_of_tenants(pool, &visible, None).await?;
+    meant.retain(|one| one.name == typed || typed.parse() == Ok(one.id));
+    Ok(if let [only] = meant.as_slice() { vec![only.tenant] } else { Vec::new() })
 }
 
 /// The tenant of the job that a request names by its whole id, if the caller may see several tenants and this one among them.

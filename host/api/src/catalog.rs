@@ -5,8 +5,8 @@ use waybill_operations::OperationError;
 use crate::operation::{Endpoint, Result};
 use crate::requests::{
     access, answers, audit, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads,
-    kept_files, notifications, outbox, overview, owed, owed_rows, partners, periods, replacements, resends, rows,
-    schedules, serial, statements,
+    kept_files, notifications, outbox, overview, owed, owed_rows, partners, periods, recovery, replacements, resends,
+    rows, schedules, serial, statements,
 };
 use crate::route::Limiting::{ByFilter, BySubject, NotNeeded};
 
@@ -45,6 +45,7 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<destinations::ListDestinations>().limited(ByFilter),
     Endpoint::of::<destinations::ShowDestination>().limited(BySubject),
     Endpoint::of::<destinations::PauseDestination>().limited(BySubject),
+    Endpoint::of::<destinations::RetireDestination>().limited(BySubject),
     Endpoint::of::<destinations::EnableDestination>().limited(BySubject),
     Endpoint::of::<destinations::ResumeDestination>().limited(BySubject),
     Endpoint::of::<statements::ShowStatement>().limited(BySubject),
@@ -95,6 +96,7 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<installation::AcknowledgeFindings>(),
     Endpoint::of::<database::ShowDatabase>(),
     Endpoint::of::<database::DeclareRestore>(),
+    Endpoint::of::<recovery::RecoverDatabase>(),
     Endpoint::of::<database::AcceptLoss>(),
     Endpoint::of::<access::WhoAmI>().limited(NotNeeded),
     Endpoint::of::<access::CreateToken>(),

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use serde_json::{Map, Value};
 use tokio::sync::Notify;
 use waybill_operations::jobs::kept::Download;
-use waybill_operations::{OperationError, RefusalKind, jobs};
+use waybill_operations::{OperationError, RefusalKind, jobs, retirement};
 use waybill_plugin::Registry;
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
@@ -146,15 +146,17 @@ impl Gateway {
     /// Checks the caller, and completes the audit's entry with what the request turns out to be about.
     async fn admit(&self, route: &Route, call: &mut Call, entry: &mut NewEntry) -> Result<Admission> {
         let grants = &call.caller.grants;
-        let tenant = match route.scope {
-            Scope::Tenant => Some(self.tenant(call).await?),
-            Scope::Granted | Scope::Installation => None,
+        let tenants = match route.scope {
+            Scope::Tenant => self.tenants(route, call).await?,
+            Scope::Granted | Scope::Installation => Vec::new(),
         };
+        let tenant = tenants.first().copied().filter(|_| tenants.len() == 1);
         entry.tenant = match (route.scope, grants.tenants(AccessRole::Reader).as_deref()) {
             (Scope::Granted, Some(&[only])) => Some(only),
             _ => tenant.filter(|_| grants.allow(AccessRole::Reader, tenant)),
         };
-        let pool = self.permit(route, &call.caller, tenant)?;
+        let pool = self.permit(route, &call.caller, tenants.first().copied())?;
+        tenants.iter().skip(1).try_for_each(|other| authorize::require_role(route, &call.caller, Some(*other)))?;
         let (mut doubt, mut tenant_of_job, own) = (None, tenant, grants.destinations());
         if let Some(own) = own {
             // Such a token has one tenant, which is known also if the route is not about a single one.
@@ -172,6 +174,7 @@ impl Gateway {
             pool: pool.clone(),
             caller: call.caller.clone(),
             tenant: tenant.unwrap_or_default(),
+            tenants,
             idempotency_key: call.idempotency_key.clone(),
             partners: self.partners.clone(),
             registry: None,
@@ -182,14 +185,20 @@ impl Gateway {
         Ok(Admission { context, doubt })
     }
 
-    async fn tenant(&self, call: &Call) -> Result<uuid::Uuid> {
+    async fn tenants(&self, route: &Route, call: &Call) -> Result<Vec<uuid::Uuid>> {
         let grants = &call.caller.grants;
+        if call.tenant.is_none() && route.spans_tenants {
+            let covered = authorize::tenants_of_list(&self.pool, grants, &call.input).await?;
+            if !covered.is_empty() {
+                return Ok(covered);
+            }
+        }
         if call.tenant.is_none()
             && let Some(tenant) = authorize::tenant_of_job(&self.pool, grants, &call.input).await?
         {
-            return Ok(tenant);
+            return Ok(vec![tenant]);
         }
-        authorize::tenant(&self.pool, grants, call.tenant.as_deref()).await
+        Ok(vec![authorize::tenant(&self.pool, grants, call.tenant.as_deref()).await?])
     }
 
     async fn write(
@@ -240,7 +249,7 @@ impl Gateway {
             return Err(refusal);
         }
         if !endpoint.route.at_worker {
-            return (endpoint.run)(context, input).await;
+            return (endpoint.run)(context, input).await.map_err(retirement::explain_refusal);
         }
         let input = (endpoint.for_worker)(context, input).await?;
         let serves = |worker: &&LocalWorker| {

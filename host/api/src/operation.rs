@@ -59,8 +59,10 @@ pub struct PartnersDirectory {
 pub struct Context {
     pub pool: Pool,
     pub caller: Caller,
-    /// Nil unless the route is about one tenant.
+    /// Nil unless the request is about one tenant.
     pub tenant: Uuid,
+    /// That tenant, or all that a route which spans tenants is to cover.
+    pub tenants: Vec<Uuid>,
     pub idempotency_key: Option<String>,
     pub partners: PartnersDirectory,
     /// What the worker serves, if the request runs on one.

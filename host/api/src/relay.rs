@@ -45,6 +45,7 @@ impl Request {
             pool: pool.clone(),
             caller: self.caller,
             tenant: self.tenant,
+            tenants: vec![self.tenant],
             idempotency_key: None,
             uploads: waybill_uploads::Uploads::default(),
             file: None.into(),

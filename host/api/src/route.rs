@@ -15,6 +15,8 @@ pub struct Route {
     /// Another role that is enough. The operation may ask for one of the two in some cases.
     pub other_role: Option<AccessRole>,
     pub scope: Scope,
+    /// True of a list that covers every tenant that the caller may see, unless the request names one.
+    pub spans_tenants: bool,
     /// The database login with the fewest rights that can run the operation.
     pub login: Role,
     /// The HTTP status of a success.
@@ -79,6 +81,7 @@ impl Route {
             role,
             other_role: None,
             scope: Scope::Tenant,
+            spans_tenants: false,
             login: Role::Api,
             status: 200,
             pending: &[],
@@ -91,6 +94,11 @@ impl Route {
             only_reads: false,
             most_body_bytes: Self::SMALL_BODY_BYTES,
         }
+    }
+
+    /// For a list that needs only the role reader, and that reads `Context::tenants`.
+    pub(crate) const fn across_tenants(self) -> Self {
+        Self { spans_tenants: true, ..self }
     }
 
     /// The roles of which a caller needs one, in words.

@@ -83,8 +83,8 @@ pub(crate) fn framed(visit: &Visit<'_>, path: &str, page: &Page) -> String {
             }
             @if let Some(tenant) = visit.tenant.filter(|_| visit.tenants.len() > 1) {
                 details.menu {
-                    summary { "Tenant: " (visit.tenant_name(tenant)) }
-                    div { @for one in &visit.tenants { a href={ "/" (path.split('/').nth(1).unwrap_or_default()) "?tenant=" (one.tenant) } { (visit.tenant_name(one.tenant)) } } }
+                    summary { @if path == "/tenants" { "All tenants" } @else { "Tenant: " (visit.tenant_name(tenant)) } }
+                    div { a href="/tenants" { "All tenants" } @for one in &visit.tenants { a href={ "/" (path.split('/').nth(1).filter(|page| *page != "tenants").unwrap_or_default()) "?tenant=" (one.tenant) } { (visit.tenant_name(one.tenant)) } } }
                 }
             }
             @if let Some(seconds) = page.refresh_seconds { button #live.quiet data-seconds=(seconds) { "Pause updates" } }

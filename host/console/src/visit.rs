@@ -74,6 +74,12 @@ impl<'a> Visit<'a> {
         Ok(serde_json::from_value(self.gateway.perform(call).await?)?)
     }
 
+    /// Asks for a list that covers every tenant that the visitor may see.
+    pub(crate) async fn ask_all_tenants<O: Operation>(&self, request: O) -> Result<O::Answer> {
+        let call = Call { tenant: None, ..self.call(O::ROUTE.name, serde_json::from_value(json!(request))?) };
+        Ok(serde_json::from_value(self.gateway.perform(call).await?)?)
+    }
+
     pub(crate) fn call(&self, operation: &'static str, input: Map<String, Value>) -> Call {
         Call {
             operation,

@@ -13,6 +13,10 @@ use crate::{command_line, server_check, words};
 
 /// The status of a destination that a person switched off.
 pub const DISABLED: &str = "disabled";
+/// The status of a disabled destination that is no longer used.
+pub const RETIRED: &str = "retired";
+/// The status of a destination whose jobs can start, although its query cannot run at present.
+const QUERY_FAILS: &str = "query fails";
 /// The released code for an unreachable destination. [`status_word`] translates it for people.
 const UNREACHABLE: &str = "paused";
 
@@ -24,10 +28,12 @@ pub fn status_word(status: &str) -> &str {
 /// A destination as a person or a script reads it.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct DestinationSummary {
+    #[serde(default)]
+    pub tenant: Uuid,
     pub destination: Uuid,
     pub partner: String,
     pub name: String,
-    /// `ready`, `disabled`, `needs attention`, or `paused`, which means unreachable.
+    /// `ready`, `query fails`, `disabled`, `retired`, `needs attention`, or `paused`, which means unreachable.
     #[serde(rename = "stands")]
     pub status: String,
     pub why: Option<String>,
@@ -38,11 +44,13 @@ pub struct DestinationSummary {
 
 pub async fn list(
     pool: &Pool,
-    tenant: Uuid,
+    tenants: &[Uuid],
     within: Option<&[Uuid]>,
+    with_retired: bool,
 ) -> Result<Vec<DestinationSummary>, OperationError> {
+    let hidden = if with_retired { Vec::new() } else { store::retirements::retired(pool).await? };
     let mut all = Vec::new();
-    for state in states(pool, tenant, within).await? {
+    for state in states_of_tenants(pool, tenants, within).await?.into_iter().filter(|one| !hidden.contains(&one.id)) {
         all.push(summarize(pool, state).await?);
     }
     Ok(all)
@@ -50,15 +58,33 @@ pub async fn list(
 
 /// A tenant's destinations. With `within`, only those to which a token is limited.
 pub async fn states(pool: &Pool, tenant: Uuid, within: Option<&[Uuid]>) -> Result<Vec<DestinationState>, StoreError> {
-    let mut all = store::destinations_of(pool, tenant).await?;
-    all.retain(|one| within.is_none_or(|within| within.contains(&one.id)));
+    states_of_tenants(pool, &[tenant], within).await
+}
+
+/// Like [`states`], for any number of tenants.
+pub async fn states_of_tenants(
+    pool: &Pool,
+    tenants: &[Uuid],
+    within: Option<&[Uuid]>,
+) -> Result<Vec<DestinationState>, StoreError> {
+    let mut all = match tenants {
+        [only] => store::destinations_of(pool, *only).await?,
+        _ => store::all_destinations(pool).await?,
+    };
+    all.retain(|one| tenants.contains(&one.tenant) && within.is_none_or(|within| within.contains(&one.id)));
     Ok(all)
 }
 
+pub(crate) async fn is_retired(pool: &Pool, destination: Uuid) -> Result<bool, StoreError> {
+    Ok(store::retirements::retired(pool).await?.contains(&destination))
+}
+
 pub(crate) async fn summarize(pool: &Pool, state: DestinationState) -> Result<DestinationSummary, StoreError> {
-    let ((status, why), next) = (status(&state), resumed_by(&state));
+    let ((status, why), next) = (checked_status(pool, &state).await?, resumed_by(&state));
     let why = if state.enabled { why } else { disabled_by(pool, state.id).await? };
+    let status = if !state.enabled && is_retired(pool, state.id).await? { RETIRED } else { status };
     Ok(DestinationSummary {
+        tenant: state.tenant,
         destination: state.id,
         partner: state.partner,
         name: state.name,
@@ -102,6 +128,8 @@ pub struct SwitchRequest {
 pub struct SwitchAnswer {
     pub destination: Uuid,
     pub was_enabled: bool,
+    /// Enabling it has ended its retirement.
+    pub was_retired: bool,
     /// How many jobs were woken. `None` if something still blocks the destination.
     pub woken: Option<i64>,
 }
@@ -114,10 +142,12 @@ pub async fn enable(pool: &Pool, tenant: Uuid, request: &SwitchRequest) -> Resul
     let about = |error: OperationError| error.with("destination", destination.to_string());
     let agreement = store::agreement_in_force(pool, tenant, destination).await?.ok_or_else(absent)?;
     let check = server_check::agreeing_check(pool, tenant, destination, &agreement).await.map_err(about)?;
+    let was_retired = is_retired(pool, destination).await?;
     match store::enable_destination(pool, &switch, &agreement.contract, check.unwrap_or(Uuid::nil())).await? {
         SwitchOutcome::Switched { before } => Ok(SwitchAnswer {
             destination,
             was_enabled: before,
+            was_retired,
             woken: store::wake_waiting(pool, tenant, destination).await?,
         }),
         SwitchOutcome::Changed if check.is_none() => {
@@ -137,7 +167,7 @@ pub async fn disable(pool: &Pool, tenant: Uuid, request: &SwitchRequest) -> Resu
     let switch = switch(pool, tenant, request).await?;
     match store::disable_destination(pool, &switch).await? {
         SwitchOutcome::Switched { before } => {
-            Ok(SwitchAnswer { destination: switch.destination, was_enabled: before, woken: None })
+            Ok(SwitchAnswer { destination: switch.destination, was_enabled: before, was_retired: false, woken: None })
         }
         SwitchOutcome::Changed | SwitchOutcome::Absent => Err(not_found(tenant, &request.destination)),
     }
@@ -202,6 +232,16 @@ pub(crate) fn status(state: &DestinationState) -> (&'static str, Option<String>)
         (true, None, Some(pause)) => (UNREACHABLE, Some(words::why_unreachable(pause))),
         (true, None, None) => ("ready", None),
     }
+}
+
+/// Like [`status`], except that a destination whose query cannot run is not called ready.
+pub(crate) async fn checked_status(
+    pool: &Pool,
+    state: &DestinationState,
+) -> Result<(&'static str, Option<String>), StoreError> {
+    let own = status(state);
+    let fault = if own.0 == "ready" { store::query_checks::fault(pool, state.id).await? } else { None };
+    Ok(fault.map_or(own, |why| (QUERY_FAILS, Some(why))))
 }
 
 /// Who disabled a destination last, when and why.

@@ -27,11 +27,11 @@ impl Expiries {
         Self { certificates, keys: Mutex::default() }
     }
 
-    pub async fn read(&self, registry: &Registry) -> Vec<Expiry> {
+    pub async fn read(&self, registry: &Registry, retired: &[uuid::Uuid]) -> Vec<Expiry> {
         let (mut files, mut all, mut keys) = (self.certificates.clone(), Vec::new(), self.keys.lock().await);
         keys.retain(|_, (read, _)| read.elapsed() < Duration::from_mins(5));
         for bundle in registry.bundles() {
-            for destination in &bundle.destinations {
+            for destination in bundle.destinations.iter().filter(|one| !retired.contains(&one.id)) {
                 files.extend(destination.account().facts().certificate_files.iter().cloned());
                 all.extend(destination.account().token_ends_at().map(|at| Expiry {
                     what: format!("the SAS token of {}", destination.name),

@@ -82,6 +82,7 @@ impl Heartbeat {
             waybill_delivery::register_metrics(&self.registry);
         }
         let theirs = waybill_store::clock(&self.pool).await?;
+        let retired = waybill_store::retirements::retired(&self.pool).await?;
         let report = HostReport {
             refused_bundles: refused.clone(),
             clock_ahead_seconds: (waybill_telemetry::wall_clock() - theirs).as_seconds_f64(),
@@ -89,8 +90,8 @@ impl Heartbeat {
                 .ok()
                 .map(|disk| u32::try_from(disk.f_bavail.saturating_mul(disk.f_frsize) >> 20).unwrap_or(u32::MAX)),
             broker_unreachable,
-            expiries: self.expiries.read(&self.registry).await,
-            signs_finished_files: signs_finished_files(&self.registry),
+            expiries: self.expiries.read(&self.registry, &retired).await,
+            signs_finished_files: signs_finished_files(&self.registry, &retired),
             reload_refused: reload.is_refused,
             needs_restart: reload.needs_restart.clone(),
             refused_logins: self.refused_logins().await,
@@ -112,8 +113,11 @@ impl Heartbeat {
     }
 }
 
-fn signs_finished_files(registry: &Registry) -> Vec<String> {
+fn signs_finished_files(registry: &Registry, retired: &[Uuid]) -> Vec<String> {
     let bundles = registry.bundles();
-    let signing = bundles.iter().flat_map(|bundle| &bundle.destinations).filter(|one| one.signs_finished_files());
+    let signing = bundles
+        .iter()
+        .flat_map(|bundle| &bundle.destinations)
+        .filter(|one| one.signs_finished_files() && !retired.contains(&one.id));
     signing.map(|one| format!("{} of {}", one.name, one.tenant)).collect()
 }

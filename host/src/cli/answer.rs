@@ -16,6 +16,7 @@ use super::arguments::{By, Tenant, job_name, words};
 use super::backend::{Backend, Session};
 use super::output::{Ended, Output};
 use super::saved_files::{self, require_free};
+use super::tenant::TenantNames;
 
 const POLL_EVERY: Duration = Duration::from_millis(300);
 const FETCH_WITHIN: Duration = Duration::from_mins(2);
@@ -125,7 +126,11 @@ impl AnswerCommand {
         match self {
             Self::List { destination, needs_person, limit, cursor, tenant } => {
                 let request = ListAnswers { destination, needs_person, limit: Limit(limit), cursor };
-                let page = backend.ask(&tenant, None, request).await?;
+                let session = backend.open(Role::Api, &tenant, None).await?;
+                let mut page = session.call(request).await?;
+                TenantNames::read(&session, output)
+                    .await?
+                    .add_to(page.items.iter_mut().map(|one| (one.tenant, &mut one.destination_name)));
                 output.answer(&page, || listed(&page.items, page.next.as_deref(), needs_person))?;
                 Ok(Ended::Done)
             }

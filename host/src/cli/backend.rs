@@ -107,6 +107,17 @@ impl Backend {
         })
     }
 
+    /// Connects to the database, for a command that cannot work over the API.
+    pub async fn own_pool(&self, login: Role) -> anyhow::Result<Pool> {
+        if self.remote()?.is_some() {
+            let text = "this command does not work over the API; name the database with --config, WAYBILL_DATABASE_URL or --embedded, and leave out --profile and WAYBILL_SERVER";
+            return Err(UsageError(text.to_owned()).into());
+        }
+        let pool = Box::pin(app::connect(&self.config, self.uses_private_database()?, login)).await?;
+        self.pool.get_or_init(|| pool.clone());
+        Ok(pool)
+    }
+
     /// Waits for writes under way.
     pub async fn close(&self) {
         if let Some(pool) = self.pool.get() {
@@ -216,11 +227,15 @@ impl Session {
     }
 
     async fn read_names(&self, texts: &[&mut String]) -> anyhow::Result<Names> {
-        let ask = |route, tenant| self.send(route, json!({}), tenant, None, None);
-        let mut names =
-            Names { tenants: serde_json::from_value(ask(ListTenants::ROUTE, None).await?)?, destinations: Vec::new() };
+        let ask = |route, input, tenant| self.send(route, input, tenant, None, None);
+        let mut names = Names {
+            tenants: serde_json::from_value(ask(ListTenants::ROUTE, json!({}), None).await?)?,
+            destinations: Vec::new(),
+        };
         for tenant in names.tenants_of_destinations(texts) {
-            let listed: Vec<_> = serde_json::from_value(ask(ListDestinations::ROUTE, Some(tenant.to_string())).await?)?;
+            let listed: Vec<_> = serde_json::from_value(
+                ask(ListDestinations::ROUTE, json!({ "retired": true }), Some(tenant.to_string())).await?,
+            )?;
             names.destinations.extend(listed);
         }
         Ok(names)

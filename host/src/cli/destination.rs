@@ -6,6 +6,7 @@ use waybill_api::requests::destinations;
 use waybill_api::requests::fields::Words;
 use waybill_operations::destinations::{DestinationSummary, status_word};
 use waybill_operations::words::bounded;
+use waybill_rules::job::status::Role;
 
 use crate::cli::arguments::{By, Tenant, words};
 use crate::cli::backend::Backend;
@@ -13,6 +14,7 @@ use crate::cli::output::{Ended, Output};
 use crate::cli::partner::sample::Sample;
 use crate::cli::partner::switch::Switch;
 use crate::cli::partner::{details, preview, run_now};
+use crate::cli::tenant::TenantNames;
 
 /// Most characters of a reason in the table, so that its lines fit on a wide terminal.
 const WHY: usize = 90;
@@ -85,6 +87,9 @@ Exit code 0: shown or recorded; 3: no such destination."
 pub(super) struct List {
     #[command(flatten)]
     pub tenant: Tenant,
+    /// Also list the retired destinations.
+    #[arg(long)]
+    pub retired: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -119,7 +124,9 @@ impl DestinationCommand {
 
 impl List {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let rows = backend.ask(&self.tenant, None, destinations::ListDestinations {}).await?;
+        let session = backend.open(Role::Reader, &self.tenant, None).await?;
+        let mut rows = session.call(destinations::ListDestinations { retired: self.retired }).await?;
+        TenantNames::read(&session, output).await?.add_to(rows.iter_mut().map(|row| (row.tenant, &mut row.name)));
         output.answer(&rows, || {
             if rows.is_empty() {
                 return "no destinations; start a host with the partner's bundle first".to_owned();

@@ -14,7 +14,7 @@ use waybill_operations::{OperationError, Segment, command_line};
 /// Finds a command that has the id of a destination or a tenant, or a sentence's words about a tenant.
 #[expect(clippy::unwrap_used, reason = "a constant, which the tests use")]
 static WITH_IDS: LazyLock<Regex> = LazyLock::new(|| {
-    let pattern = "(?<command>waybill (?:job (?:create|list)|(?:destination|partner|schedule) [a-z-]+))\
+    let pattern = "(?<command>waybill (?:status|row owed|job (?:create|list)|(?:destination|partner|schedule) [a-z-]+))\
                    (?: (?<destination>ID))?(?: --tenant (?<tenant>ID))?(?: --destination (?<option>ID))?|the tenant (?<mentioned>ID)";
     Regex::new(&pattern.replace("ID", "[0-9a-f-]{36}")).unwrap()
 });

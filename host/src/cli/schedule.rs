@@ -11,6 +11,7 @@ use waybill_store::Timestamp;
 use super::arguments::{By, Tenant, timestamp, words};
 use super::backend::Backend;
 use super::output::{Ended, Output, table};
+use super::tenant::TenantNames;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum ScheduleCommand {
@@ -104,7 +105,11 @@ impl ScheduleCommand {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         match self {
             Self::List { runs, tenant } => {
-                let all = backend.ask(&tenant, None, ListSchedules { runs: Some(runs) }).await?;
+                let session = backend.open(ListSchedules::ROUTE.login, &tenant, None).await?;
+                let mut all = session.call(ListSchedules { runs: Some(runs) }).await?;
+                TenantNames::read(&session, output)
+                    .await?
+                    .add_to(all.iter_mut().map(|one| (one.tenant, &mut one.destination_name)));
                 output.answer(&all, || in_words(&all))?;
                 Ok(Ended::Done)
             }

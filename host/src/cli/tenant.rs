@@ -1,9 +1,10 @@
 //! `waybill tenant`: the parties whose data is exported.
 
+use uuid::Uuid;
 use waybill_api::requests::installation;
 
 use crate::cli::arguments::Tenant;
-use crate::cli::backend::Backend;
+use crate::cli::backend::{Backend, Session};
 use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Subcommand)]
@@ -25,5 +26,27 @@ impl TenantCommand {
             }
         })?;
         Ok(Ended::Done)
+    }
+}
+
+/// The tenants to name in a list for people. It is empty if the list is about one tenant, or is for a script.
+pub(super) struct TenantNames(Vec<installation::Tenant>);
+
+impl TenantNames {
+    pub async fn read(session: &Session, output: Output) -> anyhow::Result<Self> {
+        if output.is_json() || session.tenant().is_some() {
+            return Ok(Self(Vec::new()));
+        }
+        let all = session.call(installation::ListTenants {}).await?;
+        Ok(Self(if all.len() > 1 { all } else { Vec::new() }))
+    }
+
+    /// Makes `acme of alder` of each destination's name.
+    pub fn add_to<'a>(&self, destinations: impl Iterator<Item = (Uuid, &'a mut String)>) {
+        for (id, name) in destinations {
+            if let Some(tenant) = self.0.iter().find(|one| one.tenant == id) {
+                *name = format!("{name} of {}", tenant.names.first().unwrap_or(&id.to_string()));
+            }
+        }
     }
 }

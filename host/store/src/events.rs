@@ -135,14 +135,14 @@ pub async fn advance(pool: &Pool) -> Result<StreamHead, StoreError> {
     })
 }
 
-/// A tenant's events after one position, up to and with another.
-pub async fn between(pool: &Pool, tenant: Uuid, after: i64, through: i64) -> Result<Vec<Event>, StoreError> {
+/// These tenants' events after one position, up to and with another.
+pub async fn between(pool: &Pool, tenants: &[Uuid], after: i64, through: i64) -> Result<Vec<Event>, StoreError> {
     let query = sqlx::query_as!(
         Event,
         r#"-- store::events_between
         SELECT type AS "kind!", recorded_at AS "timestamp!: _", position AS "position!", data AS "data!: _"
-        FROM event_data WHERE tenant_id = $1 AND position > $2 AND position <= $3 ORDER BY position"#,
-        tenant,
+        FROM event_data WHERE tenant_id = ANY ($1) AND position > $2 AND position <= $3 ORDER BY position"#,
+        tenants,
         after,
         through
     );

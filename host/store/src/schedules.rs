@@ -16,6 +16,7 @@ use crate::database::timestamp::Timestamp;
 #[derive(Debug, Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct ScheduleState {
+    pub tenant: Uuid,
     pub destination: Uuid,
     pub destination_name: String,
     pub destination_enabled: bool,
@@ -36,6 +37,10 @@ pub struct ScheduleState {
     pub rows: Json<waybill_rules::rows::RowRules>,
     /// The runs that got no job, oldest first.
     pub runs_without_job: Json<Vec<RunWithoutJob>>,
+    /// Says which run since the last one is left out, and why.
+    pub left_out: Option<String>,
+    /// Says that its own times give several runs one name.
+    pub repeated_clash: Option<String>,
     /// After a restore, until a person states the last occurrence.
     pub held: bool,
     pub now: OffsetDateTime,
@@ -63,6 +68,7 @@ pub async fn list(pool: &Pool, tenant: Option<Uuid>) -> Result<Vec<ScheduleState
         ScheduleState,
         r#"-- store::list_schedules
            SELECT destination.id AS destination, destination.name AS destination_name, destination.enabled AS destination_enabled,
+                  tenant_id AS tenant, CASE WHEN since > last_occurrence THEN left_out END AS left_out, repeated_clash,
                   schedule.chain AS "chain!", definition AS "schedule!: _", since AS "since!", last_occurrence AS last,
                   began_at AS "began_at!", earliest_start, removed AS "removed!", closed AS "closed!",
                   coalesce(in_force.parameters, '{}') AS "parameters!",
@@ -74,10 +80,10 @@ pub async fn list(pool: &Pool, tenant: Option<Uuid>) -> Result<Vec<ScheduleState
                        ELSE NOT history_is_known(NULL, known_system, known_timeline, true) END AS "held!",
                   statement_timestamp() AS "now!"
            FROM (SELECT destination_id, chain, name, definition, since, last_occurrence, began_at, earliest_start,
-                        known_system, known_timeline, false AS removed, false AS closed FROM schedules
+                        known_system, known_timeline, false AS removed, false AS closed, left_out, repeated_clash FROM schedules
                  UNION ALL
                  SELECT destination_id, chain, name, definition, since, last_occurrence, began_at, earliest_start,
-                        known_system, known_timeline, true, closed FROM removed_schedules) AS schedule
+                        known_system, known_timeline, true, closed, NULL, NULL FROM removed_schedules) AS schedule
            JOIN destinations AS destination ON destination.id = schedule.destination_id
            LEFT JOIN destination_versions AS in_force ON in_force.destination_id = destination.id AND in_force.in_force_since IS NOT NULL
            WHERE coalesce(tenant_id = $1, true) ORDER BY destination.name, destination.id, removed, schedule.name"#,
@@ -122,6 +128,58 @@ pub async fn create_occurrence(
     );
     let row = run!(pool, "create_occurrence", query.fetch_one)?;
     Ok(if row.moved_on { row.left_open.map_or(Run::JobCreated, Run::PeriodLeftOpen) } else { Run::NotThisHosts })
+}
+
+/// The delivery of a schedule's last run.
+#[derive(Debug)]
+pub struct LastDelivery {
+    pub key: String,
+    /// The name that its file has taken.
+    pub file: Option<String>,
+    /// It is on its way, or can still be retried.
+    pub is_owed: bool,
+}
+
+/// `None` if the last run has no job on record.
+pub async fn last_delivery(pool: &Pool, state: &ScheduleState) -> Result<Option<LastDelivery>, StoreError> {
+    let query = sqlx::query_as!(
+        LastDelivery,
+        r#"-- store::last_delivery
+           SELECT delivery_key AS key,
+                  (SELECT max(expected_file_name) FROM export_jobs WHERE tenant_id = $1 AND delivery_key = job.delivery_key) AS file,
+                  (delivery_state($1, delivery_key)).state IN ('waiting', 'sending', 'overdue', 'replacing', 'failed') AS "is_owed!"
+           FROM export_jobs AS job JOIN scheduled_jobs ON job_id = id
+           WHERE tenant_id = $1 AND chain = $2 AND occurrence IS NOT NULL AND coalesce(occurrence, greatest(created_at, not_before)) = $3
+           LIMIT 1"#,
+        state.tenant,
+        state.chain,
+        state.last
+    );
+    run!(pool, "last_delivery", query.fetch_optional)
+}
+
+/// Leaves out the run at this time, so that the next one covers its period. False if the schedule has moved, or if the
+/// destination's `version` is not in force.
+pub async fn leave_out_run(
+    pool: &Pool,
+    state: &ScheduleState,
+    version: &str,
+    at: OffsetDateTime,
+    why: &str,
+    repeated_clash: Option<&str>,
+) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::leave_out_run
+           SELECT leave_out_run($1, $2, $3, $4, $5, $6, $7) AS "is_left_out!""#,
+        state.chain,
+        version,
+        state.since,
+        state.last,
+        at,
+        why,
+        repeated_clash
+    );
+    run!(pool, "leave_out_run", query.fetch_one)
 }
 
 /// The job that a person creates for a period.

@@ -7,6 +7,8 @@ use waybill_rules::schedule::{Occurrence, PERIOD};
 use waybill_store::schedules::{self, Run, ScheduleState};
 use waybill_store::{Pool, StoreError};
 
+use crate::clashing_runs;
+
 /// The most jobs that one run creates, so that catching up after an outage delays neither the deadlines nor a shutdown.
 const MOST_JOBS: usize = 200;
 
@@ -19,11 +21,19 @@ pub struct Scheduler {
 impl Scheduler {
     pub async fn run_once(&self) -> Result<(), StoreError> {
         let states = schedules::list(&self.pool, None).await?.into_iter().filter(|state| !state.held && !state.removed);
-        let mut pending: Vec<_> = states.filter_map(|state| self.due(state)).collect();
+        let mut pending = Vec::new();
+        for mut state in states {
+            self.look_ahead(&mut state).await?;
+            pending.extend(self.due(state));
+        }
         for _ in 0..MOST_JOBS {
             // Oldest first, also among the schedules of one destination.
             pending.sort_by_key(|(occurrence, ..)| std::cmp::Reverse(occurrence.at));
             let Some((occurrence, mut state, served)) = pending.pop() else { break };
+            if clashing_runs::leave_out(&self.pool, &mut state, &served, occurrence.at).await? {
+                pending.extend(self.due(state));
+                continue;
+            }
             let (job, key) = (Uuid::now_v7(), &occurrence.key);
             let unusable = unusable_key(key, &served);
             let queries = &served.destination.version().query_digest;
@@ -48,11 +58,23 @@ impl Scheduler {
                     continue;
                 }
             }
-            state.last = Some(occurrence.at);
+            (state.last, state.left_out) = (Some(occurrence.at), None);
             pending.extend(self.due(state));
         }
         for job in schedules::judge_deadlines(&self.pool).await? {
             tracing::error!(%job, "the file was not known to be delivered by its deadline");
+        }
+        Ok(())
+    }
+
+    /// Judges the first run after a change of the times before it is due, so that people see the true next run.
+    async fn look_ahead(&self, state: &mut ScheduleState) -> Result<(), StoreError> {
+        if state.last.is_none_or(|last| last >= state.since) || state.since > state.now {
+            return Ok(());
+        }
+        let next = state.position().coming_runs(&state.schedule).next().filter(|run| *run > state.now);
+        if let Some((run, served)) = next.zip(self.registry.find(state.destination)) {
+            clashing_runs::leave_out(&self.pool, state, &served, run).await?;
         }
         Ok(())
     }

@@ -145,7 +145,9 @@ fn operation(endpoint: &Endpoint, schemas: &mut SchemaGenerator) -> Value {
 }
 
 fn common_parameters(route: &Route) -> Vec<Value> {
-    let tenant = json!({ "type": "string", "description": "A name or an id. Not needed if you can see only one." });
+    let without =
+        if route.spans_tenants { "By default all that you may see." } else { "Not needed if you can see only one." };
+    let tenant = json!({ "type": "string", "description": format!("A name or an id. {without}") });
     let key = json!({ "type": "string", "minLength": 1, "maxLength": 255, "description": "Your id for this request. Repeating it does the work once." });
     let tenant = (route.scope == Scope::Tenant).then(|| parameter("tenant", "query", false, tenant));
     tenant.into_iter().chain(route.writes().then(|| parameter("Idempotency-Key", "header", true, key))).collect()

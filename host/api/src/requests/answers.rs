@@ -71,7 +71,7 @@ impl Operation for ListRefusedRows {
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ListAnswers {
-    /// The destination's name or id. By default all of the tenant.
+    /// The destination's name or id. By default all.
     pub destination: Option<String>,
     /// Only those that cannot be read or tied, and that nobody has dismissed.
     #[serde(default)]
@@ -84,7 +84,7 @@ pub struct ListAnswers {
 
 impl Operation for ListAnswers {
     type Answer = Page<FetchedAnswer>;
-    const ROUTE: Route = reading("answer.list", "/answers");
+    const ROUTE: Route = reading("answer.list", "/answers").across_tenants();
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let destination = match &self.destination {
@@ -92,7 +92,7 @@ impl Operation for ListAnswers {
             None => None,
         };
         let filter = read::Filter { destination, needs_person: self.needs_person, before: cursor(self.cursor)? };
-        let found = read::list(&context.pool, context.tenant, filter, self.limit.0 + 1).await?;
+        let found = read::list(&context.pool, &context.tenants, filter, self.limit.0 + 1).await?;
         Ok(Page::of(found, &self.limit, |last| last.answer.to_string()))
     }
 }

@@ -148,7 +148,7 @@ async fn matching(context: &Context, search: String, time_zone: Option<String>) 
             limit: LARGEST_PAGE,
             ..jobs::JobQuery::default()
         };
-        jobs::list(&context.pool, context.tenant, query).await
+        jobs::list(&context.pool, &[context.tenant], query).await
     };
     let open = find(&[Status::Queued, Status::Running, Status::Delivering]).await?;
     let mut jobs = open.jobs;

@@ -4,24 +4,32 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_operations::destinations::{DestinationSummary, SwitchRequest};
-use waybill_operations::{Action, command_line, destination_profile, destinations};
+use waybill_operations::{Action, OperationError, command_line, destination_profile, destinations, retirement};
 use waybill_rules::access::AccessRole;
+use waybill_store::retirements::{self, StillOwed};
 
 use super::fields::{Done, Words};
 use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
 
-/// List a tenant's destinations, and what each waits for.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+const NO_LONGER_RETIRED: &str =
+    "It is no longer retired. The next run of each schedule covers the whole time since its last one.";
+
+/// List destinations, and what each waits for.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct ListDestinations {}
+pub struct ListDestinations {
+    /// Also list the retired destinations.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub retired: bool,
+}
 
 impl Operation for ListDestinations {
     type Answer = Vec<DestinationSummary>;
-    const ROUTE: Route = Route::get("destination.list", "/destinations");
+    const ROUTE: Route = Route::get("destination.list", "/destinations").across_tenants();
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        destinations::list(&context.pool, context.tenant, context.destinations()).await
+        destinations::list(&context.pool, &context.tenants, context.destinations(), self.retired).await
     }
 }
 
@@ -55,7 +63,48 @@ impl Operation for PauseDestination {
     }
 }
 
-/// Enable a destination that a person disabled. If its server was ever checked, the last check must agree.
+/// Retire a destination: end its schedules and expected files, refuse new jobs, and say what is still owed.
+///
+/// Nothing is canceled or written off, and the partner's answers are still read. Resuming the destination undoes it.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RetireDestination {
+    /// The destination's name or id.
+    pub destination: String,
+    /// Needed unless this is a dry run.
+    pub reason: Option<Words>,
+    /// Only say what is still owed.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Retirement {
+    pub destination: Uuid,
+    pub owed: StillOwed,
+}
+
+impl Operation for RetireDestination {
+    type Answer = Done<Retirement>;
+    const ROUTE: Route = Route::post("destination.retire", "/destinations/{destination}/retire", AccessRole::Operator);
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let pool = &context.pool;
+        let destination = destinations::existing(pool, context.tenant, &self.destination).await?;
+        let (outcome, what, owed) = if self.dry_run {
+            ("DryRun", "Nothing was changed.", retirements::still_owed(pool, destination).await?)
+        } else {
+            let reason = self.reason.ok_or_else(|| OperationError::invalid("give a reason, or ask for a dry run"))?;
+            let what =
+                "Its schedules have ended, and it takes no new jobs. Its history stays, and resuming it undoes this.";
+            ("Retired", what, retirements::retire(pool, destination, &context.by(), &reason.0).await?)
+        };
+        let sentence = format!("{what}\n{}", retirement::in_words(&owed, context.tenant, destination));
+        Ok(Done::new(outcome, sentence, Retirement { destination, owed }))
+    }
+}
+
+/// Enable a destination that a person disabled or retired. If its server was ever checked, the last check must agree.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EnableDestination {
@@ -73,6 +122,8 @@ impl Operation for EnableDestination {
         let answer = destinations::enable(&context.pool, context.tenant, &request).await?;
         let sentence = if answer.was_enabled {
             "it was already enabled; the reason is recorded".to_owned()
+        } else if answer.was_retired {
+            format!("{NO_LONGER_RETIRED} {}", jobs_tried(answer.woken))
         } else {
             format!("its jobs can start again. {}", jobs_tried(answer.woken))
         };
@@ -80,7 +131,7 @@ impl Operation for EnableDestination {
     }
 }
 
-/// Make a destination ready that is unreachable, needs attention or is disabled.
+/// Make a destination ready that is unreachable, needs attention, or is disabled or retired.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ResumeDestination {
@@ -112,12 +163,12 @@ impl Operation for ResumeDestination {
         let destinations::Resumption { destination, before, mut woken, is_disabled } =
             destinations::resume(&context.pool, context.tenant, &self.destination, &context.by()).await?;
         let enables = woken.is_none() && !self.keep_disabled;
-        let mut was_disabled = false;
+        let (mut was_disabled, mut was_retired) = (false, false);
         if enables {
             let reason = self.reason.map_or_else(|| "resumed".to_owned(), |reason| reason.0);
             let request = SwitchRequest { destination: self.destination, by: context.by(), reason };
             let enabled = destinations::enable(&context.pool, context.tenant, &request).await?;
-            (woken, was_disabled) = (enabled.woken, !enabled.was_enabled);
+            (woken, was_disabled, was_retired) = (enabled.woken, !enabled.was_enabled, enabled.was_retired);
         }
         let (disabled, was_paused) = (is_disabled && !enables, before.was_paused || enables);
         let tried = if disabled {
@@ -127,6 +178,7 @@ impl Operation for ResumeDestination {
             jobs_tried(woken)
         };
         let (outcome, sentence) = match (&before.attention_why, was_paused) {
+            _ if was_retired => ("Resumed", format!("Resumed. {NO_LONGER_RETIRED} {tried}")),
             (Some(why), _) => ("Resumed", format!("Resumed. It had needed attention: {why}\n{tried}")),
             (None, true) if was_disabled => ("Resumed", format!("Resumed. It had been disabled. {tried}")),
             (None, true) => ("Resumed", format!("Resumed. It had been unreachable. {tried}")),

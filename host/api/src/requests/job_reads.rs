@@ -40,7 +40,7 @@ pub struct ListJobs {
 
 impl Operation for ListJobs {
     type Answer = Page<JobSummary>;
-    const ROUTE: Route = Route::get("job.list", "/jobs");
+    const ROUTE: Route = Route::get("job.list", "/jobs").across_tenants();
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let statuses = self
@@ -60,7 +60,7 @@ impl Operation for ListJobs {
             after: self.cursor.map(|cursor| read_cursor(&cursor).ok_or_else(wrong)).transpose()?,
             limit: self.limit.0,
         };
-        let list = jobs::list(&context.pool, context.tenant, query).await?;
+        let list = jobs::list(&context.pool, &context.tenants, query).await?;
         let next = list.next.map(|last| format!("{}.{}", last.created_at.unix_timestamp_nanos(), last.job.simple()));
         Ok(Page { items: list.jobs, next, understood: list.understood })
     }
@@ -291,7 +291,7 @@ impl Operation for DownloadHistory {
     }
 }
 
-/// Follow a tenant's events.
+/// Follow events.
 ///
 /// With `Accept: text/event-stream` they come as server-sent events, and `Last-Event-ID` takes the place of `cursor`.
 /// Otherwise the answer is what is there now. No event is ever inserted behind a cursor.
@@ -321,7 +321,7 @@ pub struct StreamedEvent {
 
 impl Operation for FollowEvents {
     type Answer = EventBatch;
-    const ROUTE: Route = Route { login: Role::Api, ..Route::get("event.follow", "/events") };
+    const ROUTE: Route = Route { login: Role::Api, ..Route::get("event.follow", "/events").across_tenants() };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         const POSITIONS: i64 = 1000;
@@ -332,12 +332,16 @@ impl Operation for FollowEvents {
             Some(cursor) => {
                 head.position(cursor).ok_or_else(|| {
                     let text = "The stream cannot go on from this cursor: events were purged, a restore or failover has lost some, or it is none of ours. Follow from now on, and read the current states: ";
-                    OperationError::conflict("CursorLost", Message::new(text).action(Action::ListJobs { tenant: context.tenant }))
+                    let message = match context.tenants[..] {
+                        [tenant] => Message::new(text).action(Action::ListJobs { tenant }),
+                        _ => Message::new(text).text("list the jobs."),
+                    };
+                    OperationError::conflict("CursorLost", message)
                 })?
             }
         };
         let (through, id) = (head.last.min(after + POSITIONS), |position| head.cursor(position));
-        let mut events = store::events::between(&context.pool, context.tenant, after, through).await?;
+        let mut events = store::events::between(&context.pool, &context.tenants, after, through).await?;
         events.retain(|event| self.job.is_none() || self.job == event.data.job.map(|job| job.to_string()));
         // An incident may tell of several destinations.
         let is_limited = context.destinations().is_some();

@@ -35,7 +35,7 @@ pub struct ShowDay {
 
 impl Operation for ShowDay {
     type Answer = Day;
-    const ROUTE: Route = Route::get("day.show", "/day");
+    const ROUTE: Route = Route::get("day.show", "/day").across_tenants();
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         const MOST_SKIPPED: u16 = 20_000;
@@ -49,7 +49,7 @@ impl Operation for ShowDay {
         };
         let query =
             DayQuery { date: self.date, zone: times::zone(self.time_zone)?, destinations, skip, limit: self.limit.0 };
-        day::read(&context.pool, context.tenant, query).await
+        day::read(&context.pool, &context.tenants, query).await
     }
 }
 
@@ -73,8 +73,8 @@ impl Operation for ShowLastDays {
         let wanted = if let Some(typed) = &self.destination {
             vec![destinations::existing(pool, tenant, typed).await?]
         } else {
-            let all = destinations::states(pool, tenant, context.destinations()).await?;
-            all.iter().take(MOST_DESTINATIONS).map(|one| one.id).collect()
+            let all = destinations::list(pool, &[tenant], context.destinations(), false).await?;
+            all.iter().take(MOST_DESTINATIONS).map(|one| one.destination).collect()
         };
         last_days::read(pool, tenant, &wanted, &times::zone(self.time_zone)?).await
     }

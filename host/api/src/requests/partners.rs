@@ -19,9 +19,13 @@ use crate::operation::{Context, Operation, Result};
 use crate::route::{Route, Scope};
 
 /// List the bundles of a worker, with their destinations and problems.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct ListPartners {}
+pub struct ListPartners {
+    /// Also list the retired destinations.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub retired: bool,
+}
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Partners {
@@ -35,7 +39,7 @@ impl Operation for ListPartners {
         Route { scope: Scope::Installation, at_worker: true, ..Route::get("partner.list", "/partners") };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let items = partners::list(&context.pool, &context.bundles().await?).await?;
+        let items = partners::list(&context.pool, &context.bundles().await?, self.retired).await?;
         Ok(Partners { directory: context.partners.path.display().to_string(), items })
     }
 }

@@ -25,6 +25,8 @@ pub struct ListSchedules {
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct ScheduleSummary {
+    #[serde(default)]
+    pub tenant: Uuid,
     pub destination: Uuid,
     pub destination_name: String,
     pub name: String,
@@ -70,6 +72,7 @@ impl ScheduleSummary {
         let calendar_ends =
             schedule.calendar.as_ref().filter(|_| !state.removed).and_then(|calendar| calendar.warning(state.now));
         Self {
+            tenant: state.tenant,
             destination: state.destination,
             destination_name: state.destination_name.clone(),
             name: schedule.name.clone(),
@@ -78,7 +81,10 @@ impl ScheduleSummary {
             on_day_off: schedule.rule_for_days_off(),
             last_run: state.last.map(|at| zone.rfc_3339(at)),
             next_runs: position.coming_runs(schedule).take(runs).map(|at| zone.rfc_3339(at)).collect(),
-            problem: schedules::problem(state, &open_periods).or(changed_query).map(str::to_owned),
+            problem: schedules::problem(state, &open_periods)
+                .or(changed_query)
+                .or(state.repeated_clash.as_deref())
+                .map(str::to_owned),
             open_periods,
             removed: state.removed,
             held: state.held,
@@ -88,6 +94,7 @@ impl ScheduleSummary {
                 .into_iter()
                 .map(|warning| warning.text)
                 .chain(calendar_ends)
+                .chain(of_destination.iter().filter_map(|one| one.left_out.clone()))
                 .collect(),
         }
     }
@@ -95,11 +102,13 @@ impl ScheduleSummary {
 
 impl Operation for ListSchedules {
     type Answer = Vec<ScheduleSummary>;
-    const ROUTE: Route = Route::get("schedule.list", "/schedules");
+    const ROUTE: Route = Route::get("schedule.list", "/schedules").across_tenants();
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let all = store::schedules::list(&context.pool, Some(context.tenant)).await?;
-        let outdated = store::scheduled_jobs::outdated(&context.pool, Some(context.tenant)).await?;
+        let only = (context.tenants.len() == 1).then_some(context.tenant);
+        let mut all = store::schedules::list(&context.pool, only).await?;
+        all.retain(|state| context.tenants.contains(&state.tenant));
+        let outdated = store::scheduled_jobs::outdated(&context.pool, only).await?;
         let mut summaries = Vec::new();
         for siblings in schedules::by_destination(&all) {
             summaries.extend(
@@ -162,6 +171,16 @@ impl Operation for ResumeSchedule {
         let last = rounded.unwrap_or(self.last.0);
         let uses_period = state.parameters.iter().any(|name| name == "period_start");
         let times_have_changed = state.since > state.last.unwrap_or(state.began_at);
+        if state.held {
+            waybill_operations::recover::contradictions::check_last_run(
+                &context.pool,
+                state.destination,
+                &self.schedule,
+                self.last.0,
+                &state.schedule.zone(),
+            )
+            .await?;
+        }
         if !state.held && state.runs_without_job.is_empty() {
             return Err(OperationError::conflict(
                 "NotWaiting",

@@ -30,7 +30,8 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
         visit.ask(ShowDestination { destination: job.destination.to_string() }),
         visit.ask(ListJobs { delivery_key: Some(job.delivery_key.clone()), ..ListJobs::default() }),
     )?;
-    let destinations = if job.status == "Queued" { visit.ask(ListDestinations {}).await? } else { Vec::new() };
+    let destinations =
+        if job.status == "Queued" { visit.ask(ListDestinations { retired: true }).await? } else { Vec::new() };
     let actions = Actions { visit, job, story: &story, destinations: &destinations };
     let answers = answers::of_job(visit, job).await?;
     let zone = destination.zone();

@@ -53,7 +53,8 @@ fn bulk_actions() -> Vec<BulkAction> {
 }
 
 pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
-    let (search, destinations) = (visit.parameter("q").unwrap_or_default(), visit.ask(ListDestinations {}).await?);
+    let (search, destinations) =
+        (visit.parameter("q").unwrap_or_default(), visit.ask(ListDestinations { retired: true }).await?);
     let read = |limit, cursor| {
         visit.ask(ListJobs {
             search: Some(search.clone()),

@@ -19,10 +19,12 @@ mod partner_actions;
 mod partner_setup;
 mod partners;
 mod receipt;
+pub(crate) mod recovery;
 mod rows;
 mod schedules;
 mod statement;
 mod system;
+mod tenants;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -34,7 +36,7 @@ use crate::layout::{Page, framed};
 use crate::visit::{Result, Visit};
 use crate::widgets::text::refusal;
 
-pub const PATHS: [&str; 15] = [
+pub const PATHS: [&str; 16] = [
     "/",
     "/jobs",
     "/jobs/{job}",
@@ -47,6 +49,7 @@ pub const PATHS: [&str; 15] = [
     "/partners/{destination}",
     "/partners/{destination}/statement",
     "/charts",
+    "/tenants",
     "/audit",
     "/system",
     "/system/{part}",
@@ -98,6 +101,7 @@ fn find<'a>(visit: &'a Visit<'a>, path: &'a str) -> BoxFuture<'a, Result<Page>> 
         ["partners"] => partners::list(visit).boxed(),
         _ if visit.tenant.is_none() => partners::list(visit).boxed(),
         [""] => day::page(visit).boxed(),
+        ["tenants"] => tenants::page(visit).boxed(),
         ["charts"] => charts::page(visit).boxed(),
         ["jobs"] => jobs::list(visit).boxed(),
         ["jobs", "cancel"] => jobs::cancel(visit).boxed(),

@@ -17,7 +17,7 @@ use crate::widgets::{badge, card};
 
 pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
     let Some(destination) = visit.parameter("destination") else {
-        let all = visit.ask(ListDestinations {}).await?;
+        let all = visit.ask(ListDestinations::default()).await?;
         let choice = html! { ul.rows { @for one in &all { li {
             div { a href=(visit.link("/new", &[("destination", &one.destination.to_string())])) { b { (one.name) } } small { (one.partner) } }
             (badge(&one.status))

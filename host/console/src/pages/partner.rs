@@ -9,6 +9,7 @@ use waybill_api::requests::owed::{ShowAttention, ShowLastDays};
 use waybill_api::requests::owed_rows::BalanceRows;
 use waybill_api::requests::schedules::{ListSchedules, ScheduleSummary};
 use waybill_operations::destination_profile::DestinationProfile;
+use waybill_operations::destinations::RETIRED;
 use waybill_operations::owed::last_days::LastDays;
 use waybill_operations::row_words;
 use waybill_operations::words::{counted, sentence};
@@ -40,7 +41,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
         div #partner.stack data-live {
             div.heading {
                 h1 { (summary.name) " " (badge(&summary.status)) }
-                div.buttons { (actions::main(visit, &profile, &schedules, &runs)) (actions::pause(visit, &profile)) }
+                @if summary.status != RETIRED { div.buttons { (actions::main(visit, &profile, &schedules, &runs)) (actions::pause(visit, &profile)) } }
             }
             (tabs(visit, &profile, tab))
             @if let Some(why) = &summary.why {

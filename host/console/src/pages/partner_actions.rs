@@ -2,17 +2,17 @@
 
 use maud::{Markup, html};
 use serde_json::{Value, json};
-use waybill_api::requests::destinations::{PauseDestination, ResumeDestination};
+use waybill_api::requests::destinations::{PauseDestination, ResumeDestination, RetireDestination};
 use waybill_api::requests::partners::{CheckServer, PreviewFile};
 use waybill_api::requests::periods::RunNow;
 use waybill_api::requests::schedules::ScheduleSummary;
 use waybill_operations::OperationError;
 use waybill_operations::destination_profile::DestinationProfile;
-use waybill_operations::destinations::DISABLED;
+use waybill_operations::destinations::{DISABLED, RETIRED};
 
 use super::parameters;
 use crate::visit::{Result, Visit};
-use crate::widgets::form::{Form, optional};
+use crate::widgets::form::{self, Form, optional};
 use crate::widgets::text::refusal;
 
 const RUN_NOW: &str = "Run now";
@@ -50,11 +50,23 @@ pub(super) fn pause(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
     html! { @if profile.summary.status != DISABLED { (form.button(visit)) } }
 }
 
+pub(super) fn retire(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
+    let form = Form::new::<RetireDestination>("Retire", known(profile))
+        .means("Its schedules end, it takes no new jobs, and it leaves the lists. Whatever is owed still needs a person. Its history stays, and Resume undoes this.")
+        .reason()
+        .with(form::check("dry_run", "Only show what is still owed"));
+    html! { @if profile.summary.status != RETIRED { div.buttons { (form.button(visit)) } } }
+}
+
 /// What makes a destination ready again.
 pub(super) fn remedies(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
-    let resume =
-        Form::new::<ResumeDestination>("Resume", known(profile)).means("Its waiting jobs are tried at once.").reason();
-    html! { (check(visit, profile)) (resume.button(visit)) }
+    let means = if profile.summary.status == RETIRED {
+        "It takes jobs again, and the next run of each schedule covers the whole time since its last one."
+    } else {
+        "Its waiting jobs are tried at once."
+    };
+    let resume = Form::new::<ResumeDestination>("Resume", known(profile)).means(means).reason();
+    html! { (check(visit, profile)) @if profile.summary.status != "query fails" { (resume.button(visit)) } }
 }
 
 pub(super) fn check(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
@@ -95,7 +107,7 @@ async fn run_now(visit: &Visit<'_>, profile: &DestinationProfile, schedule: Opti
     let known = json!({ "destination": destination, "schedule": schedule, "period_start": plan.period_start });
     let form = Form::new::<RunNow>(RUN_NOW, known)
         .means(&plan.contents)
-        .with(html! { @if profile.summary.status != "ready" { p.note.warn { "The job waits until the destination is ready." } } })
+        .with(html! { @if !["ready", "query fails"].contains(&profile.summary.status.as_str()) { p.note.warn { "The job waits until the destination is ready." } } })
         .with(html! { @if schedule.is_none() { (parameters::fields(profile)) } })
         .with(optional("delivery_key", "text", "Delivery key", "What you and the partner call this delivery. Without it, one is made."));
     Ok(form.button(visit))

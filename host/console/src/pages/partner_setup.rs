@@ -52,6 +52,7 @@ pub(super) async fn tab(visit: &Visit<'_>, profile: &DestinationProfile) -> Resu
                     }
                 })) }
                 (card("Contract", &html! { ul.steps { @for term in &profile.contract { li { (sentence(term)) } } } }))
+                (actions::retire(visit, profile))
             }
             div.stack {
                 (card("Server", &html! {

@@ -34,6 +34,8 @@ pub(super) fn problem(one: &ScheduleSummary) -> Option<&'static str> {
         "It was removed. Put it back to send the rows since its last run, or skip them."
     } else if one.jobs_with_changed_query > 0 {
         "Its queued jobs were created for another query, and wait for approval."
+    } else if one.problem.is_some() {
+        "Several of its runs have the same file name, so some are left out. Change the name or the times."
     } else {
         return None;
     })

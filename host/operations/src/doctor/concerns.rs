@@ -8,7 +8,7 @@ use super::diagnosis::{Diagnosis, problem};
 use super::rows;
 
 /// Each kind of concern, with what to do about it.
-const ADVICE: [(&str, &str); 18] = [
+const ADVICE: [(&str, &str); 19] = [
     (
         "undelivered",
         "These files were not delivered. `waybill job explain` says how to deliver one. If it is no longer needed, use `waybill job give-up`.",
@@ -61,6 +61,10 @@ const ADVICE: [(&str, &str); 18] = [
     (
         "name_taken",
         "These jobs have waited for over an hour for their file's name. Ask the partner to take or remove our previous file, and they leave by themselves.",
+    ),
+    (
+        "retired_owes",
+        "These partners are retired, and something is unfinished. `waybill partner retire NAME --dry-run` lists it, and says what to do.",
     ),
     ("schedule_stuck", "`waybill partner show` says what is wrong."),
 ];

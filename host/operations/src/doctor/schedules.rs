@@ -40,7 +40,7 @@ impl SchedulesAndVersions {
             problem(
                 "schedule_overdue",
                 overdue.map(|state| format!("{}: {}", state.destination_name, state.schedule.name)),
-                "No host with the role upkeep has these schedules and their queries. Give one the bundle, or disable a destination that is no longer used.",
+                "No host with the role upkeep has these schedules and their queries. Give one the bundle, or retire a destination that is no longer used.",
             ),
             note(
                 "removed_schedules",

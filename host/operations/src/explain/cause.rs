@@ -22,6 +22,9 @@ const MOST_WORDS: usize = 20;
 /// What a recorded cause says if another of our deliveries has the name.
 const NAME_IS_OURS: &str = "already has the final name";
 
+/// The advice for such a job.
+pub(super) const GIVE_ANOTHER_NAME: &str = "Another of our deliveries has this name. Put {key} or a serial number into the name, and create a new job with the same parameters. Then give this one up.";
+
 /// What stands in place of a plugin's own words about a build.
 pub(crate) const PLUGIN_ERROR: &str = "The file could not be built, because a plugin reported an error.";
 

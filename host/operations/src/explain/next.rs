@@ -252,9 +252,11 @@ fn failed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool) ->
             vec![Step::elsewhere("Fix the cause shown above, with the partner if it is on their side.")]
         }
         Some(FailureReason::FinalNameOccupied) if family.adopted_file().is_some() => Vec::new(),
-        Some(FailureReason::FinalNameOccupied) if super::cause::has_name_of_another_delivery(job, family.events(job.id)) => {
-vec![Step::elsewhere("Another of our deliveries has this name. Put {key} or a serial number into the name, and create a new job.")]
-}
+        Some(FailureReason::FinalNameOccupied)
+            if super::cause::has_name_of_another_delivery(job, family.events(job.id)) =>
+        {
+            vec![Step::elsewhere(super::cause::GIVE_ANOTHER_NAME)]
+        }
         Some(FailureReason::FinalNameOccupied) => [Step::elsewhere(
             "Find out with the partner whose file has its name. Do not delete that file: it may be the delivery.",
         )]

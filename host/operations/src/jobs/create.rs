@@ -40,7 +40,7 @@ pub async fn create(
     tenant: Uuid,
     request: CreateRequest,
 ) -> Result<store::RecordedCreation, OperationError> {
-    let result = create_new(pool, tenant, &request).await;
+    let result = create_new(pool, tenant, &request).await.map_err(crate::retirement::explain_refusal);
     if matches!(result, Err(OperationError::Refused(_)))
         && let Some(earlier) = earlier_creation(pool, tenant, &request).await?
     {

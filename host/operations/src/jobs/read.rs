@@ -106,20 +106,20 @@ pub struct JobList {
     pub understood: Option<String>,
 }
 
-/// A tenant's jobs, newest first.
-pub async fn list(pool: &Pool, tenant: Uuid, query: JobQuery) -> Result<JobList, OperationError> {
+/// These tenants' jobs, newest first. Only a query about one tenant can name a destination.
+pub async fn list(pool: &Pool, tenants: &[Uuid], query: JobQuery) -> Result<JobList, OperationError> {
     let (mut search, mut understood) = (store::JobSearch::default(), None);
     if let Some(text) = query.search.as_ref().filter(|text| !text.trim().is_empty()) {
         let zone = times::zone(query.time_zone.clone())?;
-        let all = destinations::states(pool, tenant, query.within.as_deref()).await?;
+        let all = destinations::states_of_tenants(pool, tenants, query.within.as_deref()).await?;
         let now = store::clock(pool).await?;
         search = search::parse(text, &all, &zone, now).map_err(OperationError::invalid)?;
         understood = Some(search::in_words(&search, &all, &zone));
     }
-    let Some(search) = narrowed(pool, tenant, search, &query).await? else {
+    let Some(search) = narrowed(pool, tenants.first().copied().unwrap_or_default(), search, &query).await? else {
         return Ok(JobList { jobs: Vec::new(), next: None, understood });
     };
-    let page = store::list_jobs(pool, tenant, &search, query.after, query.limit).await?;
+    let page = store::list_jobs_of_tenants(pool, tenants, search, query.after, query.limit).await?;
     Ok(JobList { jobs: summaries(pool, &page.jobs).await?, next: page.next, understood })
 }
 
@@ -232,6 +232,8 @@ pub(super) fn no_such(tenant: Uuid, id: &str) -> OperationError {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct JobSummary {
     pub job: Uuid,
+    #[serde(default)]
+    pub tenant: Uuid,
     /// `Failed/NotDelivered`, `Running`: for people.
     pub state: String,
     pub status: String,
@@ -360,6 +362,7 @@ impl JobSummary {
     fn of(job: &Job, events: &[AttemptEvent]) -> Self {
         Self {
             job: job.id,
+            tenant: job.tenant,
             state: words::state(job.status, job.failure_reason),
             status: job.status.to_string(),
             failure_reason: job.failure_reason.map(|reason| reason.to_string()),

@@ -53,6 +53,9 @@ pub struct RunNowAnswer {
 
 pub async fn run_now(pool: &Pool, tenant: Uuid, request: RunNowRequest) -> Result<RunNowAnswer, OperationError> {
     let destination = destinations::existing(pool, tenant, &request.destination).await?;
+    if destinations::is_retired(pool, destination).await? {
+        return Err(crate::retirement::refusal());
+    }
     if let Some(key) = &request.delivery_key {
         check_key(pool, tenant, &request.destination, key).await?;
     }

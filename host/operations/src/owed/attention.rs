@@ -20,13 +20,14 @@ use crate::standing::{self, Standings};
 const MOST_OF_A_STATE: u16 = 50;
 
 /// The kinds of concerns, the most urgent first, each with its heading and what it means.
-pub const CONCERNS: [(&str, &str, &str); 21] = [
+pub const CONCERNS: [(&str, &str, &str); 23] = [
     ("unknown_outcomes", "Outcome unknown", "The partner may or may not have this file."),
     ("unclear_answer", "Unclear answer", "This file of the partner counts for no delivery. It may be a refusal."),
     ("answer_needs_person", "Answer needs a person", "It is tied to no job, or only in part. It may be a refusal."),
     ("answers_not_fetched", "Answers not fetched", "A refusal may go unseen until this is fixed."),
     ("answer_overdue", "Answer is overdue", "The partner has not decided on this file within the agreed period."),
     ("needs_attention", "Needs attention", "Its jobs wait until somebody fixes it."),
+    ("query_fails", "Query fails", "No file can be built until the query can run."),
     ("order_blocked", "Holds up others", "Later jobs wait until it is settled, retried or given up."),
     ("approval", "Needs approval", "The file is built, and leaves once a person approves it."),
     ("small_export", "Needs approval", "The export is empty, or much smaller than expected."),
@@ -49,6 +50,7 @@ pub const CONCERNS: [(&str, &str, &str); 21] = [
     ("standing_order_held", "Order waits", "After the restore, somebody must give it again."),
     ("unknown_file", "Unknown file", "It blocks every delivery until it is adopted or removed."),
     ("name_taken", "Name is taken", "It has waited for over an hour for the partner to take our previous file."),
+    ("retired_owes", "Retired, not finished", "The partner is retired, and something is still owed."),
     ("schedule_stuck", "Schedule waits", "A run got no job."),
 ];
 

@@ -1,4 +1,4 @@
-//! The files that were or will be due on one day, across a tenant's partners.
+//! The files that were or will be due on one day, across the partners of one tenant or several.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -23,7 +23,7 @@ const MOST_PLANNED: usize = 96;
 /// A scheduled run that has no job this long after its time is missing.
 const LONGEST_DELAY: Duration = Duration::minutes(2);
 
-/// One day of a tenant.
+/// One day of the tenants that were asked for.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Day {
     /// Such as 2026-12-24.
@@ -65,16 +65,23 @@ pub struct DayQuery {
     pub limit: u16,
 }
 
-pub async fn read(pool: &Pool, tenant: Uuid, query: DayQuery) -> Result<Day, OperationError> {
+pub async fn read(pool: &Pool, tenants: &[Uuid], query: DayQuery) -> Result<Day, OperationError> {
     let (zone, present) = (&query.zone, days::present(pool).await?);
     let span = span_of(query.date.as_deref().unwrap_or("today"), zone, present.now)?;
     let destinations = query.destinations.as_deref();
     let through = u32::from(query.skip) + u32::from(query.limit);
-    let (recorded, plans) = tokio::try_join!(
-        days::due_files(pool, tenant, destinations, &span, &WENT_WRONG, through),
-        days::plans(pool, tenant, destinations)
-    )?;
-    let (mut counts, mut files) = (recorded.counts, recorded.listed);
+    let (mut counts, mut files, mut plans) = (BTreeMap::<FileState, u32>::new(), Vec::new(), Vec::new());
+    for &tenant in tenants {
+        let (recorded, own_plans) = tokio::try_join!(
+            days::due_files(pool, tenant, destinations, &span, &WENT_WRONG, through),
+            days::plans(pool, tenant, destinations)
+        )?;
+        for (state, count) in recorded.counts {
+            *counts.entry(state).or_default() += count;
+        }
+        files.extend(recorded.listed);
+        plans.extend(own_plans);
+    }
     let (mut planned, more_to_come) = planned(&plans, &span, present.now);
     for run in &planned {
         *counts.entry(run.state).or_default() += 1;
@@ -84,7 +91,7 @@ pub async fn read(pool: &Pool, tenant: Uuid, query: DayQuery) -> Result<Day, Ope
     // The sort is stable, so the database's order holds among files that are equal here.
     files.sort_by_key(|file| (!WENT_WRONG.contains(&file.state), file.due_at, file.destination));
     let mut files: Vec<_> = files.into_iter().skip(query.skip.into()).take(query.limit.into()).collect();
-    fill_in_causes(pool, tenant, &mut files).await?;
+    fill_in_causes(pool, &mut files).await?;
     let standings = Standings::read(pool, &files.iter().filter_map(|file| file.job).collect::<Vec<_>>()).await?;
     for file in &mut files {
         file.standing = file.job.and_then(|job| standings.of(job));
@@ -163,6 +170,7 @@ impl PlannedFile<'_> {
             (None, _) => "Another program is expected to create its job.".to_owned(),
         };
         DueFile {
+            tenant: self.plan.tenant,
             destination: self.plan.destination,
             destination_name: self.plan.destination_name.clone(),
             due_at: Timestamp(self.due_at),
@@ -185,10 +193,14 @@ impl PlannedFile<'_> {
 }
 
 /// Asks the jobs for the causes that the watcher has not recorded, and for what they wait for now.
-async fn fill_in_causes(pool: &Pool, tenant: Uuid, files: &mut [DueFile]) -> Result<(), OperationError> {
-    let asked: Vec<_> =
-        files.iter().filter(|file| needs_cause(file.state, file.why.as_deref())).filter_map(|file| file.job).collect();
-    let summaries = if asked.is_empty() { Vec::new() } else { jobs::list_by_id(pool, tenant, &asked).await? };
+async fn fill_in_causes(pool: &Pool, files: &mut [DueFile]) -> Result<(), OperationError> {
+    let (mut asked, mut summaries) = (HashMap::<Uuid, Vec<Uuid>>::new(), Vec::new());
+    for file in files.iter().filter(|file| needs_cause(file.state, file.why.as_deref())) {
+        asked.entry(file.tenant).or_default().extend(file.job);
+    }
+    for (tenant, ids) in asked {
+        summaries.extend(jobs::list_by_id(pool, tenant, &ids).await?);
+    }
     for file in files {
         let summary = summaries.iter().find(|job| Some(job.job) == file.job);
         file.awaits_approval = summary.is_some_and(|job| job.awaits_approval);

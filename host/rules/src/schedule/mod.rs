@@ -1,5 +1,7 @@
 //! When a destination's jobs are due, and with which terms.
 
+pub mod clash;
+
 use std::collections::BTreeMap;
 
 use croner::CronError;

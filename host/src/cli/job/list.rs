@@ -1,4 +1,4 @@
-//! `waybill job list`: a tenant's jobs, newest first.
+//! `waybill job list`: jobs, newest first.
 
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::{destinations, job_reads};
@@ -11,6 +11,7 @@ use waybill_store::Timestamp;
 use crate::cli::arguments::{Tenant, TimeZone};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output, table};
+use crate::cli::tenant::TenantNames;
 
 /// The most characters of a key and of a reason, without `--wide`.
 const KEY: usize = 40;
@@ -75,6 +76,9 @@ impl List {
         if let Some(understood) = &understood {
             output.remark(understood)?;
         }
+        TenantNames::read(&session, output)
+            .await?
+            .add_to(jobs.iter_mut().map(|one| (one.tenant, &mut one.destination_name)));
         let more = if cursor.is_some() { "\nThere are more; raise --limit to see them." } else { "" };
         output.answer(&jobs, || {
             if jobs.is_empty() {
@@ -84,7 +88,8 @@ impl List {
             }
         })?;
         if let Some(text) = self.search.as_ref().filter(|_| jobs.is_empty() && !output.is_json())
-            && let Some(meant) = search::suggestion(text, &session.call(destinations::ListDestinations {}).await?)
+            && let Some(meant) =
+                search::suggestion(text, &session.call(destinations::ListDestinations { retired: true }).await?)
         {
             output.say(&format!("Did you mean this search? {meant}"))?;
         }

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 use uuid::Uuid;
+use waybill_api::requests::destinations::ListDestinations;
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::installation::ListTenants;
 use waybill_api::requests::owed::{ShowAttention, ShowDay, ShowLastDays};
@@ -88,6 +89,10 @@ impl Status {
         for one in &named {
             session.choose_tenant(one.tenant);
             let day = session.call(request()).await?;
+            // A tenant whose destinations are all retired is no longer a part of the day.
+            if named.len() > 1 && day.files.is_empty() && session.call(ListDestinations::default()).await?.is_empty() {
+                continue;
+            }
             let tenant_name = one.names.first().cloned().unwrap_or_else(|| one.tenant.to_string());
             days.push(DayOfTenant { tenant: one.tenant, tenant_name, day });
         }

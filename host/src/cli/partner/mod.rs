@@ -8,6 +8,7 @@ pub(super) mod details;
 mod list;
 pub(super) mod preview;
 mod resume;
+mod retire;
 pub(super) mod run_now;
 pub(super) mod sample;
 mod show;
@@ -67,7 +68,7 @@ Exit code 0: no owed row needs a person; 4: some do; 5: the source could not be 
 waybill partner statement bank --month 2026-12 --csv > bank-2026-12.csv\n\n\
 Exit code 0: shown; 3: no such destination.")]
     Statement(statement::Statement),
-    /// Let a partner's jobs go on: after a fix, after `partner disable`, or after a restore.
+    /// Let a partner's jobs go on: after a fix, after `partner disable` or `retire`, or after a restore.
     ///
     /// If the jobs wait for a statement, the command says which. A destination whose server was ever checked is enabled only if
     /// the last check agrees with the contract.
@@ -92,6 +93,14 @@ or an open job needs --keep or --renumber."
 Exit code 0: disabled; 3: no such destination."
     )]
     Disable(switch::Switch),
+    /// Retire a destination that is no longer used, and say what is still owed.
+    ///
+    /// Its schedules and expected files end, it takes no new jobs, and it leaves the lists. Nothing is canceled or written off,
+    /// its history stays, and its answers are read for as long as hosts have its bundle. `waybill partner resume` undoes it.
+    #[command(after_help = "Examples:\n  waybill partner retire acme --dry-run --as ada@example.com\n  \
+waybill partner retire acme --reason 'the contract has ended' --as ada@example.com\n\n\
+Exit code 0: retired, or shown; 3: no such destination.")]
+    Retire(retire::Retire),
 }
 
 impl PartnerCommand {
@@ -107,6 +116,7 @@ impl PartnerCommand {
             Self::Show(command) => Box::pin(command.run(backend, output)).await,
             Self::Statement(command) => command.run(backend, output).await,
             Self::Check(command) => command.run(backend, output).await,
+            Self::Retire(command) => command.run(backend, output).await,
             Self::Enable(command) => command.enable(backend, output).await,
             Self::Disable(command) => command.disable(backend, output).await,
         }

@@ -6,6 +6,7 @@
 mod javascript;
 mod made;
 mod node;
+mod pins;
 mod python;
 mod reason;
 mod rust;
@@ -16,23 +17,23 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use sha2::Digest as _;
-use waybill_bundle::{World, repinned};
+use waybill_bundle::World;
 use waybill_plugin::check_component;
 use waybill_rules::job::facts::Sha256;
 
 use self::made::Made;
+use self::pins::Pins;
 use self::steps::{BuildFault, Steps};
 use super::sdk;
 use super::sources::{built_before, language_of, note_inputs};
 use super::template::Language;
 use crate::cli::output::{Ended, Output};
 
-const MANIFEST: &str = "partner.toml";
-
 pub(super) const HELP: &str = "\
 Examples:
   waybill plugin build partners/acme
   waybill plugin build partners/acme --whole
+  waybill plugin build partners/acme --locked
 
 The sources are in the directories `builder`, `destination` and `answers`, each with a Cargo.toml (Rust), a package.json (JavaScript or TypeScript) or a \
 requirements.txt (Python). The compilers for JavaScript and Python are installed into the tools directory, once per lock file; you \
@@ -40,8 +41,8 @@ can delete it at any time. A part in JavaScript or Python whose sources did not 
 force a build. If partner.toml pins a component with `sha256`, the new digest is written there. The library for Rust, \
 .waybill/waybill-guest, is written or brought up to date for a plugin that depends on it there.
 
-Exit code 0: built; 1: a tool is missing or could not be installed; 3: no such bundle; 4: a part does not build, or is not a \
-plugin.";
+Exit code 0: built; 1: a tool is missing or could not be installed; 3: no such bundle; 4: a part does not build, is not a \
+plugin, or would change its pin under --locked.";
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Build {
@@ -54,6 +55,9 @@ pub(in crate::cli) struct Build {
     /// If a part fails to build, show the compiler's full output.
     #[arg(long)]
     whole: bool,
+    /// Refuse to change a pin in partner.toml, and leave the components as they were. Use this in CI.
+    #[arg(long)]
+    locked: bool,
 }
 
 /// One part as it was built.
@@ -132,6 +136,12 @@ impl Build {
             }
         }
         steps.end();
+        let pins = Pins::compare(&directory, built.iter().map(|one| (one.part, one.sha256)))?;
+        if let Some(why) = pins.refusal().filter(|_| self.locked) {
+            let document = serde_json::json!({ "bundle": self.directory, "outcome": "Refused", "why": why, "changed_pins": pins.changed });
+            output.answer(&document, || format!("Refused: {why}"))?;
+            return Ok(Ended::Refused);
+        }
         for (part, file, made) in files {
             let to = directory.join(part.component());
             file.persist(&to).with_context(|| format!("{} cannot be written", to.display()))?;
@@ -140,28 +150,14 @@ impl Build {
             }
         }
         // This comes last. Until it is done, the old checksums in the manifest refuse the new components.
-        repin(&directory.join(MANIFEST), &built)?;
-        let document = serde_json::json!({ "bundle": self.directory, "outcome": "Built", "parts": built });
+        pins.write()?;
+        if let Some(warning) = pins.warning(self.locked) {
+            steps.warn(&warning);
+        }
+        let document = serde_json::json!({ "bundle": self.directory, "outcome": "Built", "parts": built, "changed_pins": pins.changed });
         output.answer(&document, || told(&self.directory, &built))?;
         Ok(Ended::Done)
     }
-}
-
-/// Updates the checksums of the built components, where the manifest pins them.
-fn repin(manifest: &Path, built: &[Built]) -> anyhow::Result<()> {
-    let text = match std::fs::read(manifest).and_then(waybill_rules::text::from_file) {
-        Ok(text) => text,
-        // A missing manifest is reported when the bundle is tested or served.
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error).with_context(|| format!("{} cannot be read", manifest.display())),
-    };
-    let components: Vec<_> = built.iter().map(|one| (one.part.name(), one.sha256)).collect();
-    let renewed =
-        repinned(&text, &components).context("the components are built, but their digests could not be written")?;
-    if renewed != text {
-        std::fs::write(manifest, renewed).with_context(|| format!("{} cannot be written", manifest.display()))?;
-    }
-    Ok(())
 }
 
 fn not_found(output: Output, directory: &Path, why: &str) -> anyhow::Result<Ended> {

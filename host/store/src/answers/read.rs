@@ -19,6 +19,8 @@ use crate::database::timestamp::Timestamp;
 #[schemars(rename = "Answer")]
 pub struct FetchedAnswer {
     pub answer: Uuid,
+    #[serde(default)]
+    pub tenant: Uuid,
     pub destination: Uuid,
     pub destination_name: String,
     pub name: String,
@@ -66,26 +68,26 @@ pub struct Filter {
     pub before: Option<Uuid>,
 }
 
-/// A tenant's answers, newest first.
-pub async fn list(pool: &Pool, tenant: Uuid, filter: Filter, most: u16) -> Result<Vec<FetchedAnswer>, StoreError> {
+/// These tenants' answers, newest first.
+pub async fn list(pool: &Pool, tenants: &[Uuid], filter: Filter, most: u16) -> Result<Vec<FetchedAnswer>, StoreError> {
     // Each branch has an index of its own, and only one of them runs.
     let query = sqlx::query_scalar!(
         r#"-- store::list_answers
-           WITH page AS (SELECT coalesce((SELECT listed_at FROM answers WHERE tenant_id = $1 AND id = $4), 'infinity') AS until)
-           SELECT id AS "id!" FROM (
+           WITH page AS (SELECT coalesce((SELECT listed_at FROM answers WHERE tenant_id = ANY ($1) AND id = $4), 'infinity') AS until)
+           SELECT id AS "id!" FROM unnest($1::uuid[]) AS own, LATERAL (
                (SELECT id, listed_at FROM answers
-                WHERE NOT $3 AND $2::uuid IS NULL AND tenant_id = $1 AND (listed_at, id) < ((SELECT until FROM page), coalesce($4, $1))
+                WHERE NOT $3 AND $2::uuid IS NULL AND tenant_id = own AND (listed_at, id) < ((SELECT until FROM page), coalesce($4, own))
                 ORDER BY listed_at DESC, id DESC LIMIT $5)
                UNION ALL
                (SELECT id, listed_at FROM answers
-                WHERE NOT $3 AND destination_id = $2 AND tenant_id = $1 AND (listed_at, id) < ((SELECT until FROM page), coalesce($4, $1))
+                WHERE NOT $3 AND destination_id = $2 AND tenant_id = own AND (listed_at, id) < ((SELECT until FROM page), coalesce($4, own))
                 ORDER BY listed_at DESC, id DESC LIMIT $5)
                UNION ALL
                SELECT id, listed_at FROM answers
-               WHERE $3 AND needs_person AND tenant_id = $1 AND coalesce(destination_id = $2, true)
-                 AND (listed_at, id) < ((SELECT until FROM page), coalesce($4, $1))) AS found
+               WHERE $3 AND needs_person AND tenant_id = own AND coalesce(destination_id = $2, true)
+                 AND (listed_at, id) < ((SELECT until FROM page), coalesce($4, own))) AS found
            ORDER BY listed_at DESC, id DESC LIMIT $5"#,
-        tenant,
+        tenants,
         filter.destination,
         filter.needs_person,
         filter.before,
@@ -117,7 +119,7 @@ async fn described(pool: &Pool, ids: &[Uuid]) -> Result<Vec<FetchedAnswer>, Stor
         r#"-- store::describe_answers
            SELECT jsonb_build_object(
                       'answer', id, 'destination', destination_id, 'destination_name', (SELECT name FROM destinations WHERE id = answer.destination_id),
-                      'name', name, 'fetched_at', listed_at, 'bytes', bytes, 'sha256', encode(sha256, 'hex'),
+                      'tenant', tenant_id, 'name', name, 'fetched_at', listed_at, 'bytes', bytes, 'sha256', encode(sha256, 'hex'),
                       'is_kept', EXISTS (SELECT FROM uploads WHERE id = answer.upload_id AND removed_at IS NULL),
                       'state', coalesce(outcome, 'reading'), 'problem', problem, 'reader', reader, 'reader_digest', encode(reader_digest, 'hex'),
                       'signed_by', signed_by, 'was_encrypted', was_encrypted, 'part_count', parts.count, 'untied_parts', parts.untied,

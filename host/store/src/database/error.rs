@@ -101,6 +101,7 @@ pub(crate) mod sqlstate {
     pub const LOCK_NOT_AVAILABLE: &str = "55P03";
     pub const DEADLOCK_DETECTED: &str = "40P01";
     pub const FINAL_NAME_HELD: &str = "WB006";
+    pub const RETIRED: &str = "WB020";
 }
 
 #[cfg(test)]

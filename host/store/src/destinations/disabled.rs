@@ -23,7 +23,7 @@ pub async fn disabled(pool: &Pool, destination: Uuid) -> Result<Option<Disabled>
         r#"-- store::disabled
            SELECT actor AS by, coalesce(detail ->> 'reason', '') AS "reason!", recorded_at AS at
            FROM audit
-           WHERE target = $1 AND action = 'disable_destination'
+           WHERE target = $1 AND action IN ('disable_destination', 'retire_destination')
            ORDER BY id DESC
            LIMIT 1"#,
         destination.to_string()

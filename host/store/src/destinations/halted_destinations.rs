@@ -5,13 +5,13 @@ use uuid::Uuid;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// Those that are disabled or need attention.
+/// Those that are disabled or need attention. A retired one is still looked at, because its partner may yet answer.
 pub async fn halted_destinations(pool: &Pool) -> Result<Vec<Uuid>, StoreError> {
     const ACT: &str = "halted_destinations";
     let mut connection = pool.acquire(ACT).await?;
     sqlx::query_scalar!(
         "-- store::halted_destinations
-         SELECT id FROM destinations WHERE NOT enabled OR attention_since IS NOT NULL"
+         SELECT id FROM destinations WHERE NOT (enabled OR is_retired(id)) OR attention_since IS NOT NULL"
     )
     .fetch_all(&mut *connection)
     .await

@@ -105,6 +105,30 @@ pub async fn list_jobs(
     Ok(JobPage { jobs, next })
 }
 
+/// Like [`list_jobs`], with the jobs of several tenants in one order. Each tenant is read by itself, as the indexes require.
+pub async fn list_jobs_of_tenants(
+    pool: &Pool,
+    tenants: &[Uuid],
+    mut search: JobSearch,
+    after: Option<JobCursor>,
+    most: u16,
+) -> Result<JobPage, StoreError> {
+    let (mut jobs, mut more, room) = (Vec::new(), false, usize::from(most.clamp(1, LARGEST_PAGE)));
+    for tenant in tenants {
+        let page = list_jobs(pool, *tenant, &search, after, most).await?;
+        jobs.extend(page.jobs);
+        more |= page.next.is_some() || jobs.len() > room;
+        jobs.sort_by_key(|job| std::cmp::Reverse((job.created_at, job.id)));
+        jobs.truncate(room);
+        if more {
+            // No older job can get onto this page.
+            search.since = jobs.last().map(|job| job.created_at);
+        }
+    }
+    let next = jobs.last().filter(|_| more).map(|job| JobCursor { created_at: job.created_at, job: job.id });
+    Ok(JobPage { jobs, next })
+}
+
 /// Those of the jobs about which a list may have more to say than their state.
 pub async fn noteworthy_jobs(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(

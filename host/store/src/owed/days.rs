@@ -21,6 +21,8 @@ use crate::database::timestamp::Timestamp;
 /// A file that was or will be due.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct DueFile {
+    #[serde(default)]
+    pub tenant: Uuid,
     pub destination: Uuid,
     pub destination_name: String,
     /// The time of its scheduled run, or else its deadline, or else the time from which it could start.
@@ -132,6 +134,7 @@ pub async fn counts_by_day(
 /// The times at which files of a destination will be due: those of a schedule, or of its expected files.
 #[derive(Debug)]
 pub struct Plan {
+    pub tenant: Uuid,
     pub destination: Uuid,
     pub destination_name: String,
     /// Null for expected files.
@@ -145,7 +148,7 @@ pub async fn plans(pool: &Pool, tenant: Uuid, destinations: Option<&[Uuid]>) -> 
     let query = sqlx::query_as!(
         Plan,
         r#"-- store::plans
-           SELECT id AS destination, name AS destination_name, schedule, done_through AS "done_through!",
+           SELECT tenant_id AS tenant, id AS destination, name AS destination_name, schedule, done_through AS "done_through!",
                   jsonb_build_object('cron', definition -> 'cron', 'time_zone', definition -> 'time_zone',
                                      'days_off', definition -> 'days_off', 'on_day_off', definition -> 'on_day_off',
                                      'calendar', definition -> 'calendar') AS "times!: _"

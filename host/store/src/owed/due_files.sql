@@ -7,7 +7,7 @@ SELECT jsonb_build_object(
             'destination', page.destination, 'destination_name', (SELECT name FROM destinations WHERE id = page.destination),
             'due_at', page.due_at, 'state', page.state, 'delivery_key', page.key, 'job', page.job, 'problem', page.problem,
             'created_at', (SELECT created_at FROM export_jobs WHERE id = coalesce(job.replaces_job_id, job.id)),
-            'file', job.expected_file_name, 'rows', job.row_count,
+            'tenant', $1::uuid, 'file', job.expected_file_name, 'rows', job.row_count,
             'is_resend', coalesce(job.resends IS NOT NULL, false),
             'files_in_set', (SELECT nullif(count(*), 0) + 1 FROM export_jobs WHERE member_of = (SELECT set_of(job.*)) AND replaces_job_id IS NULL),
             'deadline', (SELECT deadline FROM deliveries WHERE tenant_id = $1 AND delivery_key = page.key),

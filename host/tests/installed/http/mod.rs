@@ -1,6 +1,7 @@
 //! The HTTP API and what is built on it: the console, the remote command line, uploads and monitoring.
 
 mod access;
+mod all_tenants;
 mod api;
 mod approvals;
 mod clients;

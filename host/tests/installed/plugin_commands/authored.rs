@@ -54,10 +54,13 @@ async fn begin(language: &str, parts: &[&str]) -> anyhow::Result<()> {
     let components =
         || parts.iter().map(|part| bundle.read(&format!("{part}.wasm"))).collect::<anyhow::Result<Vec<_>>>();
     let first = components()?;
-    let again = answer(&bundle.author("build", &["--json"])?)?;
+    let again = answer(&bundle.author("build", &["--json", "--locked"])?)?;
     let unchanged = |part| again.pointer(&format!("/parts/{part}/unchanged")) == Some(&(language != "rust").into());
     assert!((0..parts.len()).all(unchanged), "{again}");
     assert!(first == components()?, "a host compiles it anew");
+    if language == "rust" {
+        keeps_a_locked_pin(&bundle, &pinned, document["parts"][0]["sha256"].as_str().unwrap())?;
+    }
 
     let tested = bundle.author("test", &["--json"])?;
     let report = answer(&tested)?;
@@ -72,6 +75,23 @@ async fn begin(language: &str, parts: &[&str]) -> anyhow::Result<()> {
         python_library::check(&bundle, &String::from_utf8_lossy(&built.stderr))?;
     }
     if language == "typescript" { check_probe(&bundle) } else { Ok(()) }
+}
+
+/// Pins another builder than the sources make, and builds with `--locked` and then without.
+fn keeps_a_locked_pin(bundle: &BundleDirectory, manifest: &str, digest: &str) -> anyhow::Result<()> {
+    let earlier = manifest.replace(digest, &"a".repeat(64));
+    bundle.write("partner.toml", &earlier)?;
+    bundle.write("builder.wasm", "earlier")?;
+    let refused = bundle.author("build", &["--locked", "--json"])?;
+    assert_eq!(
+        (refused.status.code(), list(&answer(&refused)?, "changed_pins")),
+        (Some(4), &[Value::from("builder.wasm")][..])
+    );
+    assert!(bundle.read("builder.wasm")? == b"earlier" && bundle.read("partner.toml")? == earlier.as_bytes());
+    assert!(bundle.unfinished()?.is_empty());
+    assert!(String::from_utf8(bundle.author("build", &[])?.stderr)?.contains("has not changed `revision`"));
+    assert_eq!(bundle.read("partner.toml")?, manifest.as_bytes());
+    Ok(())
 }
 
 fn reads_columns_by_name(bundle: &BundleDirectory) -> anyhow::Result<()> {

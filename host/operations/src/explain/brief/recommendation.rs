@@ -11,7 +11,7 @@ use crate::explain::delivery::DeliveryState;
 use crate::explain::evidence::text;
 use crate::explain::partner_side::AnswerKind;
 use crate::explain::step::Step;
-use crate::explain::{Record, adoption, error_text, file_set, kept_file, partly_accepted, rows};
+use crate::explain::{Record, adoption, cause, error_text, file_set, kept_file, partly_accepted, rows};
 use crate::words::without_commands;
 
 const NOT_TWICE: &str = "Until you know, do not send it another way: they could get it twice.";
@@ -211,7 +211,9 @@ fn failed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
         return Some((advice.to_owned(), step.action));
     }
     if job.failure_reason == Some(FailureReason::FinalNameOccupied) && record.family.adopted_file().is_none() {
-        return steps.first();
+        let is_ours = cause::has_name_of_another_delivery(job, record.family.events(job.id));
+        let anew = steps.advise(cause::GIVE_ANOTHER_NAME, |action| is_ours && matches!(action, Action::Create { .. }));
+        return anew.or_else(|| steps.first());
     }
     // A replacement has the same scope, so it would lack the parameter too.
     if missing_parameter(record).is_some()

@@ -1,0 +1,58 @@
+//! The day, the newest jobs and the partners of all tenants that the visitor may see.
+
+use maud::html;
+use uuid::Uuid;
+use waybill_api::requests::destinations::ListDestinations;
+use waybill_api::requests::fields::Limit;
+use waybill_api::requests::job_reads::ListJobs;
+use waybill_api::requests::owed::ShowDay;
+use waybill_operations::owed::states::Badge;
+
+use crate::layout::Page;
+use crate::visit::{Result, Visit};
+use crate::widgets::days::{called, state_badge};
+use crate::widgets::table::{Cell, Table};
+use crate::widgets::{badge, card};
+
+pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
+    let (time_zone, search) = (Some(visit.preferences.zone.name().to_owned()), visit.parameter("q"));
+    let today = ShowDay { date: None, time_zone: time_zone.clone(), destination: None, limit: Limit(1), cursor: None };
+    let (day, jobs, destinations) = futures::try_join!(
+        visit.ask_all_tenants(today),
+        visit.ask_all_tenants(ListJobs { search: search.clone(), time_zone, limit: Limit(25), ..ListJobs::default() }),
+        visit.ask_all_tenants(ListDestinations::default())
+    )?;
+    let tenant = |id: Uuid| Cell::link(&visit.tenant_name(id), &format!("/?tenant={id}"));
+    let job_rows = jobs.items.iter().map(|job| {
+        let name = called(visit, &job.delivery_key, job.original_created_at.unwrap_or(job.created_at));
+        [
+            Cell::link(
+                &format!("{}, {name}", job.destination_name),
+                &format!("/jobs/{}?tenant={}", job.job, job.tenant),
+            ),
+            tenant(job.tenant),
+            Cell::new("", state_badge(Badge::of_job(job))),
+            Cell::recent(visit, Some(job.created_at)),
+        ]
+    });
+    let partner_rows = destinations.iter().map(|one| {
+        let link = format!("/partners/{}?tenant={}", one.destination, one.tenant);
+        [Cell::link(&one.name, &link), tenant(one.tenant), Cell::new("", badge(&one.status))]
+    });
+    let body = html! {
+        div.heading {
+            h1 { "All tenants" }
+            form.buttons action="/tenants" {
+                input type="search" name="q" value=[search] placeholder="A key, a file or state:failed" aria-label="Search the jobs of all tenants";
+                button { "Search" }
+            }
+        }
+        (card("Today", &html! { p { (day.headline) " " a href=(visit.link("/", &[])) { "See what needs a person" } } }))
+        (card("Newest jobs", &html! {
+            (Table::new(["Delivery", "Tenant", "State", "Created"], job_rows).markup("No job was found."))
+            @if jobs.next.is_some() { p.faint { "There are more. Narrow the search, or choose a tenant." } }
+        }))
+        (card("Partners", &Table::new(["Partner", "Tenant", "State"], partner_rows).markup("No partner is in use.")))
+    };
+    Ok(Page::new("All tenants", body))
+}

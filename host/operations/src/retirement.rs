@@ -1,0 +1,73 @@
+//! Says what a retirement leaves unfinished, and refuses new jobs in words. The rules are in `sql/destinations/retirement.sql`.
+
+use uuid::Uuid;
+use waybill_store::retirements::{self, StillOwed};
+
+use crate::error::OperationError;
+use crate::message::Message;
+use crate::words::{at, counted};
+
+/// A line for each kind of thing that is unfinished, with what to do about it.
+pub fn in_words(owed: &StillOwed, tenant: Uuid, destination: Uuid) -> String {
+    let own = format!("{destination} --tenant {tenant}");
+    let at_it = format!("--tenant {tenant} --destination {destination}");
+    let kinds = [
+        (
+            owed.open_jobs,
+            "open job",
+            format!("Queued jobs will not leave. To give them up, see `waybill job list {at_it} --status queued`."),
+        ),
+        (
+            owed.unknown_outcomes,
+            "unknown outcome",
+            format!("To settle them, see `waybill job list {at_it} --status unknown`."),
+        ),
+        (owed.problems, "problem", format!("See `waybill status {at_it}`.")),
+        (
+            owed.rows,
+            "owed row",
+            format!("See `waybill row owed {own}`, and give their files up with `--rows written-off`."),
+        ),
+        (owed.open_periods, "open period", format!("See `waybill partner show {own}`.")),
+    ];
+    let mut lines: Vec<_> = (kinds.iter().filter(|(count, ..)| *count > 0))
+        .map(|(count, noun, advice)| format!("Still owed: {}. {advice}", counted(*count, noun)))
+        .collect();
+    let summary = if lines.is_empty() {
+        "No job, row or period is on record as owed."
+    } else {
+        "Each of these needs a person until it is settled or given up. Nothing can be sent while the partner is retired."
+    };
+    lines.push(summary.to_owned());
+    lines.extend(owed.last_runs.iter().map(|run| match run.at {
+        Some(last) => {
+            format!("The schedule {} last ran at {}. The time since then is in no file.", run.schedule, at(last.0))
+        }
+        None => format!("The schedule {} has never run.", run.schedule),
+    }));
+    lines.extend(owed.answers_until.map(|until| {
+        format!(
+            "The partner may still answer {}, until {}. Keep its bundle until then, so that hosts go on reading its answers.",
+            counted(owed.awaited_answers, "file"),
+            at(until.0)
+        )
+    }));
+    lines.join("\n")
+}
+
+/// Turns the database's refusal of a job for a retired destination into one for people. Other errors stay as they are.
+pub fn explain_refusal(error: OperationError) -> OperationError {
+    match error {
+        OperationError::Store(source) | OperationError::CreationUnknown { source, .. }
+            if retirements::is_refusal(&source) =>
+        {
+            refusal()
+        }
+        other => other,
+    }
+}
+
+pub(crate) fn refusal() -> OperationError {
+    let text = "The destination is retired, and takes no new jobs. To send to it again, first run `waybill partner resume NAME --reason WHY`.";
+    OperationError::conflict("Retired", Message::new(text))
+}

@@ -1,0 +1,66 @@
+//! Leaves out a scheduled run whose file could not be sent, because its name or key belongs to a neighbouring run.
+
+use time::OffsetDateTime;
+use waybill_bundle::{Manifest, asks_for_zip};
+use waybill_plugin::{Destination, ServedDestination};
+use waybill_rules::schedule::clash::{Clash, Naming};
+use waybill_store::schedules::{self, ScheduleState};
+use waybill_store::{Pool, StoreError};
+
+const REPEATED: &str = "its times give several runs the same file name, so runs are left out and their rows come later; put {time} or {key} into the name, or run it less often";
+
+/// How the destination names its files. `None` if names are reused, or if only a partner's own plugin knows them.
+pub fn naming_of<'a>(manifest: &'a Manifest, destination: &'a Destination) -> Option<Naming<'a>> {
+    let mut settings = destination.settings.iter().map(|(key, value)| (key, value));
+    let setting = match manifest.members().last() {
+        // The job of a set sends its last file.
+        Some(member) if !asks_for_zip(settings.clone()) => member.name.as_str(),
+        _ => settings.find(|(key, _)| *key == "name")?.1.as_str(),
+    };
+    let is_known = manifest.destination.file == "builtin:sftp" && !manifest.contract.names_reused;
+    is_known.then_some(Naming { setting, zone: destination.rules.time_zone.as_ref() })
+}
+
+/// Why the schedule's next run, which is at `run`, must be left out.
+pub async fn clash_of(
+    pool: &Pool,
+    state: &ScheduleState,
+    served: &ServedDestination,
+    run: OffsetDateTime,
+) -> Result<Option<Clash>, StoreError> {
+    let (schedule, naming) = (&state.schedule, naming_of(&served.bundle.manifest, &served.destination));
+    let Some(clash) = Clash::of(schedule, &state.position(), state.destination, naming, run) else { return Ok(None) };
+    // The last run may have had other rules or no file. Without a job on record, its period is open or a restore has lost it.
+    let is_real = schedules::last_delivery(pool, state).await?.is_none_or(|last| match (&clash, last.file) {
+        (Clash::KeyOfLast(key), _) => last.key == *key,
+        (Clash::NameOfLast(name), Some(file)) => file.contains(name.as_str()),
+        (Clash::NameOfLast(_), None) => last.is_owed && run <= state.now,
+        (Clash::NameOfNext(_), _) => true,
+    });
+    Ok(is_real.then_some(clash))
+}
+
+/// Leaves out the schedule's next run if it clashes, and returns true then. `state` follows the database.
+pub(crate) async fn leave_out(
+    pool: &Pool,
+    state: &mut ScheduleState,
+    served: &ServedDestination,
+    run: OffsetDateTime,
+) -> Result<bool, StoreError> {
+    let Some(clash) = clash_of(pool, state, served, run).await? else { return Ok(false) };
+    let schedule = &state.schedule;
+    let repeats =
+        state.left_out.is_some() || state.last.is_some_and(|last| schedule.latest_through(last) == Some(last));
+    let why = format!(
+        "the run of {} at {} is left out, because {clash}; the next run covers its period",
+        schedule.name,
+        schedule.zone().rfc_3339(run)
+    );
+    let version = &served.destination.version().digest;
+    let is_left_out = schedules::leave_out_run(pool, state, version, run, &why, repeats.then_some(REPEATED)).await?;
+    if is_left_out {
+        tracing::info!(destination = state.destination_name, why, "a run joins the next one");
+        (state.since, state.left_out) = (run, Some(why));
+    }
+    Ok(is_left_out)
+}

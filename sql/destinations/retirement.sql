@@ -1,0 +1,126 @@
+-- A retired destination is a disabled one that has no schedules, expects no files and takes no new jobs. What it owes stays in sight.
+
+CREATE FUNCTION is_retired(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM public.retirements WHERE destination_id = destination);
+END $$;
+COMMENT ON FUNCTION is_retired IS 'True from a destination''s retirement until it is enabled again.';
+
+CREATE FUNCTION awaited_answers(destination uuid, OUT files bigint, OUT until timestamptz) LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    SELECT count(DISTINCT job_id), max(ends_at) INTO files, until
+    FROM (SELECT sent.job_id, sent.authorized_at + period AS ends_at
+          FROM public.destinations, make_interval(secs => (rules #>> '{answers,period_seconds}')::float8) AS period, public.quotes AS sent
+          WHERE destinations.id = destination AND sent.destination_id = destination AND sent.kind = 'key'
+            AND sent.authorized_at > statement_timestamp() - period
+            AND NOT EXISTS (SELECT FROM public.job_answers
+                            WHERE job_id = sent.job_id AND result <> 'received' AND (result = 'refused' OR pending_rows = 0))
+          UNION ALL
+          SELECT job_id, looks.until FROM public.looks
+          WHERE ended_at IS NULL AND destination_id = destination AND purpose = 'acknowledgment' AND looks.until > statement_timestamp()) AS awaited
+    WHERE (SELECT status FROM public.export_jobs WHERE id = job_id) = 'Completed';
+END $$;
+COMMENT ON FUNCTION awaited_answers IS 'How many delivered files the partner may still answer within the agreed time, and when the last of those times ends.';
+
+CREATE FUNCTION still_owed(destination uuid) RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT jsonb_build_object(
+            'open_jobs', (SELECT count(*) FROM export_jobs WHERE destination_id = destination AND status IN ('Queued', 'Running', 'Delivering')),
+            'unknown_outcomes', (SELECT count(*) FROM export_jobs WHERE destination_id = destination AND status = 'OutcomeUnknown'),
+            'problems', (SELECT count(*) FROM open_problems WHERE destination_id = destination AND needs_person AND state <> 'unknown'),
+            'rows', (SELECT count(*) FROM owed_at(destination)),
+            'open_periods', (SELECT count(*) FROM open_periods WHERE destination_id = destination AND closed_at IS NULL),
+            'awaited_answers', files, 'answers_until', until,
+            'last_runs', ARRAY(
+                SELECT jsonb_build_object('schedule', name, 'at', last_occurrence)
+                FROM (SELECT name, last_occurrence FROM schedules WHERE destination_id = destination
+                      UNION ALL
+                      SELECT name, last_occurrence FROM removed_schedules
+                      WHERE destination_id = destination
+                        AND (NOT closed OR chain IN (SELECT unnest(chains) FROM retirements WHERE destination_id = destination))) AS known
+                ORDER BY name))
+        FROM awaited_answers(destination));
+END $$;
+COMMENT ON FUNCTION still_owed IS 'What is unfinished between us and a destination''s partner.';
+REVOKE ALL ON FUNCTION still_owed FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION still_owed TO waybill_api;
+
+CREATE FUNCTION retire_destination(destination uuid, person text, reason text) RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    tenant uuid;
+    definitions jsonb;
+    owed jsonb;
+BEGIN
+    -- The scheduler and the registrar lock this row too. A job that another request creates at this very moment waits, and is a concern.
+    SELECT tenant_id INTO STRICT tenant FROM destinations WHERE id = destination FOR UPDATE;
+    IF NOT is_retired(destination) THEN
+        UPDATE destinations SET enabled = false WHERE id = destination;
+        definitions := (SELECT jsonb_agg(definition) FROM schedules WHERE destination_id = destination);
+        PERFORM follow_schedules(destination, '[]');
+        WITH ended AS (UPDATE removed_schedules SET closed = true WHERE destination_id = destination AND NOT closed RETURNING chain),
+             unexpected AS (DELETE FROM expected_files WHERE destination_id = destination RETURNING definition)
+        INSERT INTO retirements (destination_id, chains, schedules, expected) VALUES (destination, ARRAY(TABLE ended), definitions, (TABLE unexpected));
+    END IF;
+    owed := still_owed(destination);
+    INSERT INTO audit (tenant_id, actor, action, target, detail)
+    VALUES (tenant, person, 'retire_destination', destination::text, jsonb_build_object('reason', reason, 'owed', owed));
+    RETURN owed;
+END $$;
+COMMENT ON FUNCTION retire_destination IS 'Retires a destination, and records and returns what is still owed. Its schedules keep their positions.';
+REVOKE ALL ON FUNCTION retire_destination FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION retire_destination TO waybill_api;
+
+CREATE FUNCTION end_retirement() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    ended retirements;
+BEGIN
+    DELETE FROM retirements WHERE destination_id = NEW.id RETURNING * INTO ended;
+    IF FOUND THEN
+        UPDATE removed_schedules SET closed = false WHERE chain = ANY (ended.chains);
+        PERFORM follow_schedules(NEW.id, ended.schedules);
+        PERFORM follow_expected_files(NEW.id, ended.expected);
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION end_retirement IS 'Gives a destination that is enabled again its schedules and expected files back. Each schedule goes on where its last period ended.';
+
+CREATE TRIGGER end_retirement AFTER UPDATE OF enabled ON destinations FOR EACH ROW
+    WHEN (NEW.enabled AND NOT OLD.enabled) EXECUTE FUNCTION end_retirement();
+
+CREATE FUNCTION guard_retired() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    IF public.is_retired(NEW.destination_id) THEN
+        RAISE EXCEPTION 'the destination is retired, and takes no new jobs' USING ERRCODE = 'WB020';
+    END IF;
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION guard_retired IS 'Refuses to queue a job for a retired destination. The files of a set that is being built are no new jobs.';
+
+CREATE TRIGGER guard_retired_insert BEFORE INSERT ON export_jobs FOR EACH ROW
+    WHEN (NEW.status = 'Queued' AND (NEW.member_of IS NULL OR NEW.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_retired();
+
+CREATE TRIGGER guard_retired_move BEFORE UPDATE OF destination_id ON export_jobs FOR EACH ROW
+    WHEN (NEW.destination_id <> OLD.destination_id) EXECUTE FUNCTION guard_retired();
+
+CREATE FUNCTION retirement_concerns() RETURNS TABLE (destination uuid, subject text, why text)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp STABLE ROWS 10 AS $$
+BEGIN
+    RETURN QUERY
+    SELECT id, concern.subject, concern.why
+    FROM retirements JOIN destinations AS retired ON id = destination_id, LATERAL (VALUES
+        ('queued jobs', 'they wait until they are given up, or the partner is resumed',
+         EXISTS (SELECT FROM export_jobs WHERE destination_id = retired.id AND status = 'Queued')),
+        ('owed rows', 'no next file will take them', EXISTS (SELECT FROM owed_at(retired.id))),
+        ('open periods', 'their runs got no job', EXISTS (SELECT FROM open_periods WHERE destination_id = retired.id AND closed_at IS NULL)),
+        ('awaited answers', 'a refusal would go unseen, because ' || coalesce(attention_why, 'no running host has the bundle'),
+         (attention_since IS NOT NULL OR NOT EXISTS (SELECT FROM served_versions AS served WHERE destination_id = retired.id AND is_still_served(served)))
+         AND (awaited_answers(retired.id)).files > 0)) AS concern (subject, why, applies)
+    WHERE applies;
+END $$;
+COMMENT ON FUNCTION retirement_concerns IS 'What retired destinations still owe, and what would otherwise wait in silence.';
+REVOKE ALL ON FUNCTION retirement_concerns FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION retirement_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
