@@ -845,6 +845,7 @@ REVOKE ALL ON FUNCTION confirm_answered_records FROM PUBLIC;
 CREATE OR REPLACE FUNCTION recover_from_journals(listings jsonb, has_all_hosts boolean, ignores_files boolean, person text, reason text) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
+    accepted timestamptz := last_acceptance();
     backup timestamptz;
     obstacles jsonb;
     plan jsonb;
@@ -868,6 +869,11 @@ BEGIN
     plan := plan || return_requests(person);
     WITH listed AS (SELECT * FROM jsonb_to_recordset(listings) AS file (destination uuid, name text, modified float8)),
     journaled AS (SELECT * FROM journaled_deliveries() WITH ORDINALITY),
+    -- A server's clock may be wrong, so its files are also compared with the last one that the backup knows.
+    dated AS (
+        SELECT listed.*, max(modified) FILTER (WHERE job.id IS NOT NULL) OVER (PARTITION BY destination) AS last_known
+        FROM listed LEFT JOIN export_jobs AS job
+            ON (destination_id, expected_file_name) = (destination, name) AND publish_intended_at BETWEEN accepted AND backup),
     ours AS NOT MATERIALIZED (SELECT expected_file_name AS name FROM export_jobs UNION ALL SELECT file FROM journaled)
     SELECT plan || jsonb_build_object(
         'deliveries', ARRAY(
@@ -878,8 +884,8 @@ BEGIN
                 'is_in_folder', (destination, file) IN (SELECT destination, name FROM listed))
             FROM journaled JOIN journal_lines AS line ON attempt_id = attempt AND part = 'publish' ORDER BY ordinality),
         'unknown_files', ARRAY(
-            SELECT format('%s at %s', name, (SELECT name FROM destinations WHERE id = destination)) FROM listed
-            WHERE modified >= floor(extract(epoch FROM backup)) AND NOT EXISTS (SELECT FROM ours WHERE name = listed.name)
+            SELECT format('%s at %s', name, (SELECT name FROM destinations WHERE id = destination)) FROM dated AS listed
+            WHERE (modified >= floor(extract(epoch FROM backup)) OR modified > last_known) AND NOT EXISTS (SELECT FROM ours WHERE name = listed.name)
               -- A trigger or an acknowledgment often adds an ending to the file's name.
               AND NOT EXISTS (SELECT FROM ours WHERE name = regexp_replace(listed.name, '\.[^.]*$', '')) ORDER BY 1),
         'open_periods', (SELECT count(*) FROM open_periods WHERE closed_at IS NULL))

@@ -63,20 +63,31 @@ END $$;
 COMMENT ON FUNCTION follow_receiver IS 'Gives new records the receiver in force, withdraws approvals for another one, and notices a destination that takes the place of another.';
 REVOKE ALL ON FUNCTION follow_receiver FROM PUBLIC;
 
+CREATE FUNCTION question_about_source(known row_records, source text, spelling text) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN CASE WHEN known.sources = '{}' OR known.send = 'all' THEN NULL
+                WHEN source = ANY (known.sources) THEN CASE WHEN known.key_type <> spelling AND has_sent_rows(known.id) THEN 'other_key_type' END
+                WHEN has_sent_rows(known.id) OR former_record(known, source) IS NOT NULL THEN 'other_source' END;
+END $$;
+COMMENT ON FUNCTION question_about_source IS 'What a person must answer before a record takes rows from this source, with keys of this spelling.';
+REVOKE ALL ON FUNCTION question_about_source FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION question_about_source TO waybill_worker;
+
 CREATE FUNCTION open_rows(named bigint, source text, spelling text, complete_until timestamptz, is_behind boolean) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
     known row_records;
+    asked text;
 BEGIN
     SELECT * INTO known FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
     IF known.key_type IS DISTINCT FROM spelling OR NOT source = ANY (known.sources) THEN
-        IF known.sources = '{}' OR known.send = 'all' OR (source = ANY (known.sources) AND known.key_type IS NULL)
-           OR (NOT has_sent_rows(known.id) AND (source = ANY (known.sources) OR former_record(known, source) IS NULL)) THEN
+        asked := question_about_source(known, source, spelling);
+        IF asked IS NULL THEN
             UPDATE row_records SET sources = ARRAY[source], key_type = spelling WHERE id = known.id;
         ELSE
-            UPDATE row_records SET question = CASE WHEN source = ANY (sources) THEN 'other_key_type' ELSE 'other_source' END,
-                                   question_about = CASE WHEN source = ANY (sources) THEN spelling ELSE source END
+            UPDATE row_records SET question = asked, question_about = CASE WHEN source = ANY (sources) THEN spelling ELSE source END
             WHERE id = known.id;
             RETURN 'Waits';
         END IF;

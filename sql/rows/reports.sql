@@ -128,6 +128,9 @@ BEGIN
     UNION ALL
     SELECT 'no_balance', id, 'its rows are not balanced', NULL, false FROM keyed WHERE enabled AND NOT rules -> 'rows' ? 'balance_seconds'
     UNION ALL
+    SELECT CASE WHEN is_certain THEN 'query_fails' ELSE 'query_unchecked' END, id, 'its next file', fault, is_certain
+    FROM query_faults() JOIN destinations ON id = destination_id WHERE enabled
+    UNION ALL
     SELECT notes.kind, id, 'its last build', note, notes.kind <> 'source_in_doubt' FROM source_notes AS notes JOIN destinations ON id = destination_id WHERE enabled;
 END $$;
 COMMENT ON FUNCTION row_findings IS 'What the doctor says about rows and sources, apart from the problems of single files.';

@@ -149,7 +149,8 @@ GRANT EXECUTE ON FUNCTION obstacle_of_rows TO waybill_api, waybill_corrector, wa
 
 CREATE FUNCTION row_conditions(job export_jobs, rules jsonb) RETURNS jsonb LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    has_notes boolean := EXISTS (SELECT FROM source_notes WHERE destination_id = job.destination_id);
+    has_notes boolean := EXISTS (SELECT FROM source_notes WHERE destination_id = job.destination_id)
+                         OR EXISTS (SELECT FROM query_checks WHERE destination_id = job.destination_id AND fault IS NOT NULL);
     has_one_receiver boolean := rules ? 'rows' OR rules @> '{"keeping": {"approval": true}}';
     in_force destination_versions;
 BEGIN

@@ -7,11 +7,13 @@ mod asked;
 mod balance;
 mod notes;
 mod previewed;
+mod repeats;
 mod skip;
 mod taken;
 
 pub use balance::{Balance, BalancedQuery};
 pub use notes::{lag_in_words, source_notes};
 pub use previewed::PreviewedRows;
+pub use repeats::{RepeatSearch, Repeats};
 pub use skip::{Skip, SkipCounts, SkipError};
 pub use taken::{RowsError, TakenRows};

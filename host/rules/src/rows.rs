@@ -96,7 +96,7 @@ pub struct RowConditions {
     /// The digests of the versions that deliver to another receiver than the one in force.
     #[serde(default)]
     pub misdirected_versions: Vec<String>,
-    /// An earlier build has left notes about the destination's sources.
+    /// An earlier build, or a check of the queries, has left notes about the destination's sources.
     #[serde(default)]
     pub has_source_notes: bool,
     /// This is known only for a queued job that sends a kept file.
@@ -133,7 +133,7 @@ impl RowsWait {
     pub const fn sentence(self) -> &'static str {
         match self {
             Self::Restored => {
-                "The database was restored, so the record of rows may lack some that have left. Jobs wait until a person has added them with `waybill row skip --keys`, and has run `waybill partner resume --rows-complete`."
+                "The database was restored, so the record of rows may lack some that have left. Unless `waybill database recover` and the partner's answers settle that, jobs wait until a person has added them with `waybill row skip --keys`, and has run `waybill partner resume --rows-complete`."
             }
             Self::EarlierFiles => {
                 "The destination has sent files before it had this row_key, and their rows would leave again. Jobs wait until a person has recorded them with `waybill row skip --keys`, and has run `waybill partner resume --rows-complete`."

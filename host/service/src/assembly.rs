@@ -15,6 +15,7 @@ use waybill_attempt::SharedResources;
 use waybill_broker::{Nats, Publisher, Receiver};
 use waybill_delivery::{RetrySettings, Worker, WorkerParts};
 use waybill_operations::owed::watcher::Watcher;
+use waybill_operations::query_checker::QueryChecker;
 use waybill_operations::rows::Balancer;
 use waybill_outbox::{DispatcherSettings, DrainPolicy};
 use waybill_plugin::Registry;
@@ -88,6 +89,9 @@ impl Assembly<'_> {
         let data = &self.config.directories.data;
         std::fs::create_dir_all(data)
             .with_context(|| format!("the data directory {} cannot be created", data.display()))?;
+        store::journal_witness(&pool).await?;
+        Box::pin(store::present_journal(&pool)).await?;
+        self.duties.every("journal_keeper", 2 * POLL, pool.clone(), |pool| Box::pin(store::present_journal(pool)));
         let idle = Duration::from_secs(settings.session_idle_seconds);
         let sessions = SessionCache::with_logins(SessionLimits::default(), idle, logins::across_hosts(&pool));
         let spool = Spool::open(&data.join("spool"))?;
@@ -106,6 +110,12 @@ impl Assembly<'_> {
             "balancer",
             Duration::from_secs(self.config.watcher.every_seconds.into()),
             balancer,
+            |duty| Box::pin(duty.run_once()),
+        );
+        self.duties.every(
+            "query_checker",
+            Duration::from_secs(self.config.watcher.every_seconds.into()),
+            QueryChecker::new(pool.clone(), self.registry.clone(), self.stop.clone()),
             |duty| Box::pin(duty.run_once()),
         );
         let parts = WorkerParts {

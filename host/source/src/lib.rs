@@ -23,6 +23,7 @@ mod typed_rows;
 mod uploaded;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -313,6 +314,18 @@ impl Queries {
 
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.by_name.keys().map(String::as_str)
+    }
+
+    /// Within one process, this is equal for queries of which [`Self::describe`] says the same, whatever their tenants.
+    #[doc(hidden)]
+    pub fn fingerprint(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (&self.settings.time_zone, &self.settings.row_keys).hash(&mut hasher);
+        for (name, query) in self.by_name.iter() {
+            let address = self.check(name, query).map(|(_, url)| url).map_err(|error| error.to_string());
+            (name, &query.sql, address).hash(&mut hasher);
+        }
+        hasher.finish()
     }
 
     /// Has each query's database describe it without running it. `within` is the time limit for each. Parameters other

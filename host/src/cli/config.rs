@@ -1,5 +1,7 @@
 //! `waybill config check`: finds the faults of a configuration and its bundles, without starting anything.
 
+mod plan;
+
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -11,6 +13,7 @@ use waybill_store::hosts::HostRole;
 
 use super::plugin::Compiled;
 use crate::cli::arguments::{duration, word};
+use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Subcommand)]
@@ -21,6 +24,13 @@ pub(super) enum ConfigCommand {
     #[command(after_help = "Example:\n  waybill config check --config waybill.toml --partners partners\n\n\
 Exit code 0: no fault was found; 4: there are faults; 1: the check itself failed.")]
     Check(Check),
+    /// Compare a directory of bundles with what is in force, and say what would follow. Changes nothing.
+    ///
+    /// It shows what differs, what becomes of next runs, waiting jobs, rows and the next file, and what a host would refuse. It
+    /// needs the database, with the login of workers, and reads the databases of the changed destinations' queries.
+    #[command(after_help = "Example:\n  waybill config plan proposed --content\n\n\
+Exit code 0: no fault was found; 4: there are faults, or what --fail-on names; 5: something could not be checked; 1: the plan itself failed.")]
+    Plan(plan::Plan),
 }
 
 #[derive(Debug, clap::Args)]
@@ -54,8 +64,17 @@ struct Report {
 }
 
 impl ConfigCommand {
-    pub async fn run(self, file: Option<&Path>, output: Output) -> anyhow::Result<Ended> {
-        let Self::Check(Check { partners, no_bundles, secrets, roles, compiled }) = self;
+    pub async fn run(self, file: Option<&Path>, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        match self {
+            Self::Check(command) => command.run(file, output).await,
+            Self::Plan(command) => Box::pin(command.run(backend, output)).await,
+        }
+    }
+}
+
+impl Check {
+    async fn run(self, file: Option<&Path>, output: Output) -> anyhow::Result<Ended> {
+        let Self { partners, no_bundles, secrets, roles, compiled } = self;
         let (config, mut faults) = Config::load_with_faults(file);
         let mut bundles = None;
         if let Some(mut config) = config {
@@ -84,13 +103,17 @@ impl ConfigCommand {
 }
 
 async fn check_bundles(partners: &Path, config: &Config, compiled: Compiled) -> anyhow::Result<Vec<CheckedBundle>> {
-    let (directory, _scratch) = if let Some(directory) = compiled.directory() {
-        (directory, None)
-    } else {
-        let scratch = tempfile::tempdir().context("there is no place for compiled plugins; name one with --cache")?;
-        (scratch.path().join("compiled"), Some(scratch))
-    };
+    let (directory, _scratch) = cache(compiled)?;
     Ok(Box::pin(check::bundles(partners, &config.plugins.limits, directory)).await?)
+}
+
+/// The directory for compiled plugins. A user without a cache gets one that ends with the second value.
+fn cache(compiled: Compiled) -> anyhow::Result<(PathBuf, Option<tempfile::TempDir>)> {
+    if let Some(directory) = compiled.directory() {
+        return Ok((directory, None));
+    }
+    let scratch = tempfile::tempdir().context("there is no place for compiled plugins; name one with --cache")?;
+    Ok((scratch.path().join("compiled"), Some(scratch)))
 }
 
 /// What `waybill purge` would refuse.

@@ -26,6 +26,7 @@ mod passwords;
 mod plugin;
 mod profiles;
 mod purge;
+mod recover;
 mod row;
 mod saved_files;
 mod schedule;
@@ -130,7 +131,7 @@ Exit code 0: stopped by a signal; 1: it could not start, or its private PostgreS
         #[arg(long, env = "WAYBILL_ROLES", value_delimiter = ',', value_parser = arguments::word::<HostRole>)]
         roles: Vec<HostRole>,
     },
-    /// Check a configuration and its bundles. Needs no database.
+    /// Check a configuration and its bundles, or see what changed bundles would do.
     #[command(subcommand)]
     Config(config::ConfigCommand),
     Login(login::Login),
@@ -185,7 +186,7 @@ pub fn main() -> ExitCode {
             | Command::Config(_)
             | Command::Partner(partner::PartnerCommand::Add(_) | partner::PartnerCommand::Preview(_))
     );
-    let quiet = "error,sqlx=error,guest=off,waybill::service::variables=warn";
+    let quiet = "error,sqlx=error,guest=off,waybill_upkeep=off,waybill::service::variables=warn";
     let filter = common.log.as_deref().unwrap_or(if draws { quiet } else { "info" });
     logging::start(if common.log_json { LogFormat::Json } else { LogFormat::Text }, filter);
     let output = Output::new(common.json);
@@ -205,7 +206,7 @@ pub fn main() -> ExitCode {
 
 async fn run(common: &Common, output: Output, command: Command) -> anyhow::Result<Ended> {
     let needs_config =
-        !matches!(command, Command::Plugin(_) | Command::Demo(_) | Command::Manual(_) | Command::Config(_));
+        !matches!(command, Command::Plugin(_) | Command::Demo(_) | Command::Manual(_) | Command::Config(config::ConfigCommand::Check(_)));
     let config = if needs_config { Config::load(common.config.as_deref())? } else { Config::default() };
     let (backend, profile) =
         (Backend::new(config, common.embedded, common.profile.clone(), !common.json), common.profile.as_deref());
@@ -215,7 +216,7 @@ async fn run(common: &Common, output: Output, command: Command) -> anyhow::Resul
             let options = serve::Options { file, roles, embedded: common.embedded, log };
             Box::pin(serve::run(backend.config.clone(), options, output)).await
         }
-        Command::Config(command) => Box::pin(command.run(common.config.as_deref(), output)).await,
+        Command::Config(command) => Box::pin(command.run(common.config.as_deref(), &backend, output)).await,
         Command::Migrate(command) => Box::pin(command.run(&backend.config, common.embedded, output)).await,
         Command::Destination(command) => Box::pin(command.run(&backend, output)).await,
         Command::Partner(command) => Box::pin(command.run(&backend, output)).await,

@@ -140,7 +140,7 @@ fn tab_of(kind: &str) -> &'static str {
     match kind {
         "schedule_stuck" => "schedule",
         "answers_not_fetched" => "answers",
-        "serial_held" | "standing_order_held" | "needs_attention" => "setup",
+        "serial_held" | "standing_order_held" | "needs_attention" | "query_fails" => "setup",
         "source_behind" | "balance_failed" => "rows",
         _ if kind.starts_with("rows_") => "rows",
         _ => "overview",

@@ -39,6 +39,10 @@ impl JobRecord {
                 .await
                 .map_err(|error| end(&error.into()))?;
         }
+        if is_built && self.conditions.keyed.has_source_notes && !seen.origins.is_empty() {
+            let passed = waybill_store::query_checks::note(&self.pool, self.destination, &seen.version, None);
+            passed.await.map_err(|error| end(&error.into()))?;
+        }
         self.needs_delay.fetch_or(matches!(wait, Some(RowsError::Behind)), Ordering::SeqCst);
         wait.map_or(Ok(()), |wait| Err(end(&wait)))
     }

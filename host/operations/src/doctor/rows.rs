@@ -5,7 +5,7 @@ use waybill_store::rows::owed::RowNote;
 use super::diagnosis::{Diagnosis, note};
 
 /// Each kind of concern, with its advice.
-pub(super) const CONCERNS: [(&str, &str); 7] = [
+pub(super) const CONCERNS: [(&str, &str); 8] = [
     (
         "rows_owed",
         "The partner lacks these rows. `waybill row owed DESTINATION` lists them, and `waybill job explain` says what to do.",
@@ -30,6 +30,10 @@ pub(super) const CONCERNS: [(&str, &str); 7] = [
         "source_behind",
         "Newer rows cannot leave, and jobs for later periods wait. Mend the replication, or read from the primary. The finding ends with the next build.",
     ),
+    (
+        "query_fails",
+        "Correct the query, or undo the change. Jobs are not held back. The finding ends once the query can run: hosts keep checking, and `waybill partner check DESTINATION` does so at once.",
+    ),
     ("balance_failed", "Fix the cause, then run `waybill partner balance DESTINATION`."),
 ];
 
@@ -37,6 +41,7 @@ pub(super) fn notes(found: &[RowNote]) -> Vec<Diagnosis> {
     [
         ("rows_to_follow", "These rows are owed, and go into the next file."),
         ("source_in_doubt", "Each finding says what may lose rows. It ends with the first build that no longer notices it."),
+        ("query_unchecked", "It is not known yet whether these new or changed queries can run. Hosts keep trying."),
         ("no_balance", "A row that is entered later than the query's margin is missed in silence. Set `balance = \"90d\"` under [destination.rules], and a host looks for such rows each day."),
     ]
     .map(|(check, advice)| note(check, found.iter().filter(|one| one.check == check).map(|one| one.finding.clone()), advice))

@@ -40,7 +40,17 @@ impl Trial {
     /// Reads where the destination's schedules and its serial numbers stand, and changes neither.
     pub async fn read(pool: &Pool, destination: &Destination, request: TrialRequest) -> Result<Self, OperationError> {
         let states = store::schedules::list(pool, Some(destination.tenant)).await?;
-        let trial = Self::new(destination, &states, store::clock(pool).await?, request)?;
+        Self::at(pool, destination, &states, request).await
+    }
+
+    /// Like [`Self::read`], with the schedules where `states` has them.
+    pub(crate) async fn at(
+        pool: &Pool,
+        destination: &Destination,
+        states: &[ScheduleState],
+        request: TrialRequest,
+    ) -> Result<Self, OperationError> {
+        let trial = Self::new(destination, states, store::clock(pool).await?, request)?;
         let trial = Self { pool: Some(pool.clone()), ..trial };
         let counter = store::order::counter(pool, destination.id, None, Some(trial.at)).await?;
         let (Some(_), Some(counter)) = (trial.serial, counter) else { return Ok(trial) };

@@ -28,13 +28,17 @@ pub fn findings(examined: Vec<(Described, Option<Origin>)>, rows: &RowRules) -> 
     all
 }
 
-/// The finding for a query whose columns do not fit its `row_key`.
-fn wrong_key(described: &Described, rows: &RowRules) -> Option<Finding> {
+/// Why a query's columns do not fit its `row_key` or its `amount`.
+pub(crate) fn key_fault(described: &Described, rows: &RowRules) -> Option<String> {
     let (rule, columns) = (rows.queries.get(&described.query)?, described.columns.as_ref().ok()?);
-    let fault = key_columns(&rule.row_key, columns)
+    key_columns(&rule.row_key, columns)
         .err()
         .map(|fault| fault.to_string())
-        .or_else(|| waybill_plugin::amount_columns(rule, columns).err())?;
+        .or_else(|| waybill_plugin::amount_columns(rule, columns).err())
+}
+
+fn wrong_key(described: &Described, rows: &RowRules) -> Option<Finding> {
+    let fault = key_fault(described, rows)?;
     Some(Finding {
         about: format!("query {}", described.query),
         stands: FindingStatus::Contradicts,

@@ -67,6 +67,9 @@ pub async fn check(
     };
     let _slot = store::SessionSlot::wait(pool, destination.id, Duration::from_mins(1)).await?.ok_or_else(busy)?;
     let (reached, described) = tokio::join!(reach(destination, manifest), destination.examine_queries(QUERY_WITHIN));
+    if crate::query_checker::fault_of(destination, &described).is_none() {
+        store::query_checks::note(pool, destination.id, &destination.version().digest, None).await?;
+    }
     let recorded = store::keep_check(pool, finished(destination, by, &reached)?).await?;
     let state = store::destination_state(pool, destination.id).await?;
     let folder = if let Reached::Proven { answers, .. } = &reached { answers.clone() } else { None };

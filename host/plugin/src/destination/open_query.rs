@@ -26,6 +26,12 @@ pub trait OpenQuery: Send + Sync {
         Box::pin(async move { self.describe(within).await.into_iter().map(|one| (one, None)).collect() })
     }
 
+    /// It is equal for two sources of which [`Self::describe`] says the same.
+    #[doc(hidden)]
+    fn fingerprint(&self) -> u64 {
+        0
+    }
+
     /// Returns a copy whose queries share one snapshot, or `None` if the rows never change.
     fn snapshot(&self) -> Option<Arc<dyn OpenQuery>> {
         None
@@ -53,6 +59,10 @@ impl OpenQuery for Queries {
 
     fn examine(&self, within: Duration) -> BoxFuture<'_, Vec<(Described, Option<Origin>)>> {
         Queries::examine(self, within)
+    }
+
+    fn fingerprint(&self) -> u64 {
+        Queries::fingerprint(self)
     }
 
     fn snapshot(&self) -> Option<Arc<dyn OpenQuery>> {

@@ -20,6 +20,8 @@ pub struct SeenSources {
     pub origins: BTreeMap<String, Origin>,
     /// The build was stopped, because a replica lacks a part of its period.
     pub lacks_period: bool,
+    /// The digest of the destination's version that has these queries.
+    pub version: String,
 }
 
 /// Clones share what was seen.
@@ -29,6 +31,7 @@ pub struct SourceWatch(Arc<Mutex<SeenSources>>);
 impl SourceWatch {
     /// A copy of the destination whose queries are watched, for the job that was created at this time.
     pub fn apply(&self, destination: &Destination, created_at: OffsetDateTime) -> Destination {
+        self.lock().version.clone_from(&destination.version().digest);
         let with_period = destination
             .version()
             .query_parameters

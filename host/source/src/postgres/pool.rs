@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use tokio_postgres::{Client, SimpleQueryMessage};
 use tokio_util::task::AbortOnDropHandle;
@@ -16,6 +17,9 @@ use crate::driver::CONNECT_WITHIN;
 /// connections between exports, and a changed password or setting soon takes effect.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
+/// The idle connections of all destinations together. Hundreds may read one database in turn, and must not use up its logins.
+static IDLE_PLACES: Semaphore = Semaphore::const_new(16);
+
 /// Dropping it closes the connection, which ends any query on it.
 #[derive(Debug)]
 pub(super) struct Connection {
@@ -26,20 +30,27 @@ pub(super) struct Connection {
     _driver: AbortOnDropHandle<()>,
 }
 
-/// Idle connections, each with its address.
+/// An idle connection, with its address.
+type Idle = (String, Connection, SemaphorePermit<'static>);
+
 #[derive(Clone, Default)]
-pub(super) struct Pool(Arc<Mutex<Vec<(String, Connection)>>>);
+pub(super) struct Pool(Arc<Mutex<Vec<Idle>>>);
 
 impl Pool {
     /// An idle connection: to this server of the address, if one is named.
     pub fn take(&self, url: &str, server: Option<usize>) -> Option<Connection> {
         let fits = |its: &str, connection: &Connection| its == url && server.is_none_or(|one| one == connection.server);
-        self.idle().extract_if(.., |(its, connection)| fits(its, connection)).next().map(|(_, connection)| connection)
+        self.idle()
+            .extract_if(.., |(its, connection, _)| fits(its, connection))
+            .next()
+            .map(|(_, connection, _)| connection)
     }
 
     pub fn keep(&self, url: String, connection: Connection) {
-        if Instant::now() < connection.kept_until {
-            self.idle().push((url, connection));
+        if Instant::now() < connection.kept_until
+            && let Ok(place) = IDLE_PLACES.try_acquire()
+        {
+            self.idle().push((url, connection, place));
         }
     }
 
@@ -79,12 +90,12 @@ impl Pool {
         let (pool, kept_until) = (self.clone(), Instant::now() + KEPT_FOR);
         tokio::spawn(async move {
             tokio::time::sleep_until(kept_until).await;
-            pool.idle().retain(|(_, connection)| connection.kept_until > kept_until);
+            pool.idle().retain(|(_, connection, _)| connection.kept_until > kept_until);
         });
         kept_until
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<(String, Connection)>> {
+    fn idle(&self) -> MutexGuard<'_, Vec<Idle>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

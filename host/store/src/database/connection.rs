@@ -51,18 +51,24 @@ impl Connection {
         answer
     }
 
+    /// For a transaction that raises its own statement timeout to this.
+    pub fn wait_up_to(&mut self, statement_timeout: Duration) {
+        self.answers_within = statement_timeout.saturating_add(BEYOND);
+    }
+
     /// Begins a transaction. What is not committed is rolled back, at the latest with the connection's end.
     pub async fn begin(&mut self) -> Result<(), sqlx::Error> {
         self.in_transaction = true;
-        self.execute("BEGIN").await.map(drop)
+        let how = if self.cache.is_dry_run { "SAVEPOINT own" } else { "BEGIN" };
+        self.execute(how).await.map(drop)
     }
 
     pub async fn commit(&mut self) -> Result<(), sqlx::Error> {
-        self.end("COMMIT").await
+        self.end(if self.cache.is_dry_run { "RELEASE own" } else { "COMMIT" }).await
     }
 
     pub async fn rollback(&mut self) -> Result<(), sqlx::Error> {
-        self.end("ROLLBACK").await
+        self.end(if self.cache.is_dry_run { "ROLLBACK TO own; RELEASE own" } else { "ROLLBACK" }).await
     }
 
     async fn end(&mut self, how: &'static str) -> Result<(), sqlx::Error> {
@@ -77,6 +83,8 @@ impl Drop for Connection {
         match self.pooled.take() {
             Some(mut pooled) if self.in_transaction => pooled.close_on_drop(),
             Some(pooled) if self.succeeded => self.cache.keep(pooled),
+            // This closes it, and so ends the dry run.
+            Some(pooled) if self.cache.is_dry_run => drop(pooled),
             Some(pooled) => {
                 // Whatever broke this connection may have broken the cached ones too.
                 self.cache.return_all();

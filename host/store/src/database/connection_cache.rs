@@ -25,18 +25,36 @@ pub(super) struct ConnectionCache {
     turns: Arc<Semaphore>,
     /// The cached connections. It is `Some` while a timer is running that will return them to the pool.
     kept: Mutex<Option<Vec<PoolConnection<Postgres>>>>,
+    /// It has only the connection of a dry run, which is never replaced and never goes to another pool.
+    pub is_dry_run: bool,
 }
 
 impl ConnectionCache {
     pub fn of(connector: Connector) -> Arc<Self> {
         let turns = Arc::new(Semaphore::new(connector.pool.options().get_max_connections() as usize));
-        Arc::new(Self { connector, turns, kept: Mutex::default() })
+        Arc::new(Self { connector, turns, kept: Mutex::default(), is_dry_run: false })
+    }
+
+    /// A cache for a dry run, with one of this pool's connections.
+    pub async fn for_dry_run(&self) -> Result<Arc<Self>, sqlx::Error> {
+        let (mut only, _turn) = self.lend().await?;
+        only.close_on_drop();
+        let (turns, kept) = (Arc::new(Semaphore::new(1)), Mutex::new(Some(vec![only])));
+        Ok(Arc::new(Self { connector: self.connector.apart(), turns, kept, is_dry_run: true }))
+    }
+
+    /// Closes the connection, which rolls its transaction back. No later statement can run outside of that.
+    pub fn end_dry_run(&self) {
+        self.kept().iter_mut().for_each(Vec::clear);
     }
 
     pub async fn lend(&self) -> Result<(PoolConnection<Postgres>, OwnedSemaphorePermit), sqlx::Error> {
         let lent = async {
             let turn = Arc::clone(&self.turns).acquire_owned().await.map_err(|_| sqlx::Error::PoolClosed)?;
             let kept = self.kept().as_mut().and_then(Vec::pop);
+            if self.is_dry_run && kept.is_none() {
+                return Err(sqlx::Error::PoolClosed);
+            }
             Ok((if let Some(kept) = kept { kept } else { Box::pin(self.connector.acquire()).await? }, turn))
         };
         tokio::time::timeout(self.connector.within(), lent).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))

@@ -199,6 +199,27 @@ impl Pool {
         witness.present(&mut *self.acquire(ACT).await?).await.map_err(|error| StoreError::sort(ACT, error))
     }
 
+    /// Gives `work` a pool whose statements all run in one transaction, and rolls that back. Its own transactions become
+    /// savepoints. What it writes stays locked until the end, so it must be quick.
+    #[doc(hidden)]
+    pub async fn dry_run<T>(&self, work: impl AsyncFnOnce(&Self) -> T) -> Result<T, StoreError> {
+        const ACT: &str = "dry_run";
+        // It gives up a wait before the database looks for a deadlock, so that it does not end a host's transaction.
+        const BEGIN: &str =
+            "BEGIN; SET LOCAL lock_timeout = '300ms'; SET LOCAL idle_in_transaction_session_timeout = '10s'";
+        let cache = self.cache.for_dry_run().await.map_err(|error| StoreError::never_sent(ACT, error))?;
+        let dry = Self { cache, ..self.clone() };
+        dry.acquire(ACT).await?.execute(BEGIN).await.map_err(|error| StoreError::sort(ACT, error))?;
+        let result = work(&dry).await;
+        dry.cache.end_dry_run();
+        Ok(result)
+    }
+
+    #[doc(hidden)]
+    pub fn is_dry_run(&self) -> bool {
+        self.cache.is_dry_run
+    }
+
     /// Waits for writes under way, then closes every connection.
     pub async fn close(&self) {
         self.writes.close();

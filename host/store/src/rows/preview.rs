@@ -56,3 +56,32 @@ pub async fn due(pool: &Pool, record: i32, keys: &[Uuid], digests: &[i64]) -> Re
     );
     Ok(run!(pool, "due_rows", query.fetch_one)?.into_iter().map(i32::cast_unsigned).collect())
 }
+
+/// Counts these rows, those of them that the record has, and those of the latter whose values have changed.
+pub async fn count_recorded(pool: &Pool, record: i32, keys: &[Uuid], digests: &[i64]) -> Result<[u64; 3], StoreError> {
+    let query = sqlx::query!(
+        r#"-- store::count_recorded_rows
+           SELECT count(*) AS "all!", count(*) FILTER (WHERE is_recorded) AS "recorded!",
+                  count(*) FILTER (WHERE is_recorded AND one.digest IS DISTINCT FROM (
+                      SELECT digest FROM row_entries WHERE key = one.key AND is_current LIMIT 1)) AS "changed!"
+           FROM unnest(judge_rows($1, $2, $3), $2, $3) AS one (standing, key, digest),
+                LATERAL (SELECT standing NOT IN ('new', 'held') AS is_recorded) AS judged"#,
+        record,
+        keys,
+        digests
+    );
+    let row = run!(pool, "count_recorded_rows", query.fetch_one)?;
+    Ok([row.all, row.recorded, row.changed].map(i64::unsigned_abs))
+}
+
+/// What a build would ask a person if its rows came from this source, with a key of this type.
+pub async fn question(pool: &Pool, record: i32, source: &str, key_type: &str) -> Result<Option<RowsWait>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::question_about_source
+           SELECT to_jsonb(question_about_source(known, $2, $3)) AS "question: Json<RowsWait>" FROM row_records AS known WHERE id = $1"#,
+        record,
+        source,
+        key_type
+    );
+    Ok(run!(pool, "question_about_source", query.fetch_one)?.map(|question| question.0))
+}

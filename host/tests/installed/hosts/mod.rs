@@ -5,4 +5,5 @@ mod configuration;
 mod differing_hosts;
 mod many_hosts;
 mod nats_account;
+mod plans;
 mod private_servers;

@@ -1,0 +1,69 @@
+//! What a plan reads about destinations, before and after it has tried a change.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use sqlx::types::Json;
+use uuid::Uuid;
+use waybill_rules::rows::RowsWait;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+
+/// A destination with its version in force. The columns of `destinations` and `destination_versions` explain the fields.
+#[derive(Debug)]
+pub struct InForce {
+    pub id: Uuid,
+    pub tenant: Uuid,
+    pub name: String,
+    pub partner: String,
+    pub enabled: bool,
+    pub revision: i32,
+    pub manifest: Value,
+    pub rules: Value,
+    pub digests: Value,
+    /// This and the next two are absent if only an early release has served it.
+    pub digest: Option<String>,
+    pub query_digest: Option<String>,
+    pub receiver: Option<String>,
+    pub description: Json<BTreeMap<String, String>>,
+    /// Whether a host that has its bundle is running. `None` if every host has dropped the bundle.
+    pub is_served: Option<bool>,
+    pub rows_wait: Option<Json<RowsWait>>,
+    /// The facts behind that wait, in a sentence.
+    pub what_has_changed: Option<String>,
+    pub queued_jobs: i64,
+    pub unknown_outcomes: i64,
+}
+
+/// These destinations or all, by partner and name.
+pub async fn list(pool: &Pool, only: Option<&[Uuid]>) -> Result<Vec<InForce>, StoreError> {
+    let query = sqlx::query_as!(
+        InForce,
+        r#"-- store::list_in_force
+           SELECT id AS "id!", tenant_id AS "tenant!", name AS "name!", partner AS "partner!", enabled AS "enabled!",
+                  own.revision AS "revision!", manifest AS "manifest!", rules AS "rules!", digests AS "digests!",
+                  digest AS "digest?", query_digest AS "query_digest?", receiver, coalesce(description, '{}') AS "description!: _",
+                  (SELECT bool_or(is_still_served(served)) FROM served_versions AS served WHERE destination_id = own.id) AS is_served,
+                  to_jsonb(why_rows_wait(id)) AS "rows_wait: _", what_has_changed(id),
+                  (SELECT count(*) FROM export_jobs WHERE destination_id = own.id AND status = 'Queued' AND member_of IS NULL) AS "queued_jobs!",
+                  (SELECT count(*) FROM export_jobs WHERE destination_id = own.id AND status = 'OutcomeUnknown') AS "unknown_outcomes!"
+           FROM destinations AS own LEFT JOIN destination_versions ON destination_id = id AND in_force_since IS NOT NULL
+           WHERE coalesce(id = ANY ($1), true) ORDER BY partner, name"#,
+        only
+    );
+    run!(pool, "list_in_force", query.fetch_all)
+}
+
+/// The oldest queued jobs of these destinations, which take turns if there are more than `most`.
+pub async fn queued_jobs(pool: &Pool, destinations: &[Uuid], most: u16) -> Result<Vec<Uuid>, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::oldest_queued_jobs
+         SELECT id FROM export_jobs WHERE destination_id = ANY ($1) AND status = 'Queued' AND member_of IS NULL
+         ORDER BY row_number() OVER (PARTITION BY destination_id ORDER BY created_at) LIMIT $2",
+        destinations,
+        i64::from(most)
+    );
+    run!(pool, "oldest_queued_jobs", query.fetch_all)
+}

@@ -1,0 +1,60 @@
+//! Whether the queries of the version in force can run.
+
+use uuid::Uuid;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+use crate::database::storable;
+
+/// Why a destination's queries did not pass their check.
+#[derive(Debug, Clone)]
+pub struct QueryFault {
+    pub why: String,
+    /// False if a database could not be asked, so that the queries may be right.
+    pub is_certain: bool,
+}
+
+/// The version in force of an enabled destination, whose queries have not passed yet.
+#[derive(Debug)]
+pub struct OpenCheck {
+    pub destination: Uuid,
+    pub digest: String,
+    pub has_failed: bool,
+}
+
+/// Those that were never tried come first.
+pub async fn open(pool: &Pool) -> Result<Vec<OpenCheck>, StoreError> {
+    let query = sqlx::query_as!(
+        OpenCheck,
+        r#"-- store::open_query_checks
+           SELECT id AS "destination!", digest AS "digest!", fault IS NOT NULL AS "has_failed!"
+           FROM destination_versions LEFT JOIN query_checks USING (destination_id, digest) JOIN destinations ON id = destination_id
+           WHERE in_force_since IS NOT NULL AND enabled AND (is_certain IS NULL OR fault IS NOT NULL)
+           ORDER BY 3, in_force_since DESC"#
+    );
+    run!(pool, "open_query_checks", query.fetch_all)
+}
+
+/// Records the result for the version with this digest. Once that version has passed, later faults are those of its jobs.
+pub async fn note(pool: &Pool, destination: Uuid, digest: &str, fault: Option<&QueryFault>) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::note_query_check
+         SELECT FROM note_query_check($1, $2, $3, $4)",
+        destination,
+        digest,
+        fault.map(|fault| storable::text(&fault.why)),
+        fault.is_none_or(|fault| fault.is_certain)
+    );
+    run!(pool, "note_query_check", query.execute).map(drop)
+}
+
+/// Why a query of the destination cannot run, if that is certain.
+pub async fn fault(pool: &Pool, destination: Uuid) -> Result<Option<String>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::query_fault
+           SELECT fault AS "fault!" FROM query_faults() WHERE destination_id = $1 AND is_certain"#,
+        destination
+    );
+    run!(pool, "query_fault", query.fetch_optional)
+}
