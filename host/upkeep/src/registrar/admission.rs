@@ -13,9 +13,11 @@ use waybill_rules::job::status::Role;
 use waybill_store::versions::Occasion;
 use waybill_store::{self as store, JoinOutcome, PresentedVersion};
 
-use super::joining::{self, destination_row, may_be_half_copied, newer_in_database, refusal, warn_of_weaknesses};
+use super::joining::{
+    self, destination_row, may_be_half_copied, newer_in_database, refusal, warn_of_weaknesses, with_only,
+};
 use super::on_record::conflicts_on_record;
-use super::state::{BundleState, Candidate, State, conflict, with_only};
+use super::state::{BundleState, Candidate, State, conflict};
 use super::{BundleChange, Registrar, RegistrarError, RunReport, comparison, refuse};
 
 type JoinOutcomes = Vec<(Uuid, JoinOutcome)>;

@@ -16,7 +16,7 @@ use waybill_rules::job::status::Role;
 use waybill_store::hosts::HEARTBEAT;
 use waybill_store::versions::{self, Mismatch, Occasion, ServedVersion, ServingHost};
 
-use super::state::with_only;
+use super::joining::with_only;
 use super::{Registrar, RegistrarError};
 
 /// A comparison that takes longer was held up by an outage of the database.

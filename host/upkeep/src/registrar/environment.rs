@@ -9,7 +9,8 @@ use waybill_rules::job::facts::Sha256;
 use waybill_store::{self as store, Pool, StoreError};
 
 use super::Registrar;
-use super::state::{State, with_only};
+use super::joining::with_only;
+use super::state::State;
 
 /// Reads what decides which of a bundle's destinations this database takes.
 pub async fn database_facts(pool: &Pool) -> Result<Arc<DatabaseFacts>, StoreError> {

@@ -1,6 +1,7 @@
 //! Writes a bundle's destinations to the database, and explains why the database refuses one.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use uuid::Uuid;
 use waybill_bundle::{BundleFault, Manifest};
@@ -9,6 +10,15 @@ use waybill_rules::counting::Counting;
 use waybill_rules::job::status::Role;
 use waybill_rules::keeping::KeepingRules;
 use waybill_store::{JoinOutcome, JoinedDestination, Pool, PresentedVersion, StoreError};
+
+/// The bundle with only the wanted destinations, if it has any.
+pub(super) fn with_only(bundle: &Arc<Bundle>, is_wanted: impl Fn(&Arc<Destination>) -> bool) -> Option<Arc<Bundle>> {
+    let mut part = Arc::clone(bundle);
+    if !bundle.destinations.iter().all(&is_wanted) {
+        Arc::make_mut(&mut part).destinations.retain(is_wanted);
+    }
+    (!part.destinations.is_empty()).then_some(part)
+}
 
 /// Converts a destination into the values of its row.
 pub(super) fn destination_row(bundle: &Bundle, destination: &Destination) -> serde_json::Result<JoinedDestination> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tokio::task::JoinHandle;
 use waybill_bundle::{BundleError, BundleFault, DatabaseFacts, check_conflicts};
-use waybill_plugin::{Bundle, BundleDigests, Destination, Scanner};
+use waybill_plugin::{Bundle, BundleDigests, Scanner};
 use waybill_rules::job::facts::Sha256;
 
 #[derive(Default)]
@@ -60,15 +60,6 @@ impl BundleState {
     pub fn in_service(&self) -> impl Iterator<Item = &Arc<Bundle>> {
         self.served.iter().chain(&self.kept)
     }
-}
-
-/// The bundle with only the wanted destinations, if it has any.
-pub(super) fn with_only(bundle: &Arc<Bundle>, is_wanted: impl Fn(&Arc<Destination>) -> bool) -> Option<Arc<Bundle>> {
-    let mut part = Arc::clone(bundle);
-    if !bundle.destinations.iter().all(&is_wanted) {
-        Arc::make_mut(&mut part).destinations.retain(is_wanted);
-    }
-    (!part.destinations.is_empty()).then_some(part)
 }
 
 pub(super) struct Compilation {
