@@ -37,12 +37,16 @@ END $$;
 COMMENT ON FUNCTION jobs_with_rows IS 'The jobs whose files had each of these rows. Once a row was refused and has left again, only the later job counts.';
 REVOKE ALL ON FUNCTION jobs_with_rows FROM PUBLIC;
 
-CREATE FUNCTION was_lost_since(moment timestamptz) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION was_lost_since(moment timestamptz) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN public.installation_is_held()
-        OR EXISTS (SELECT FROM public.accepted_losses WHERE job_id IS NULL AND NOT (standing AND fences_intact) AND recorded_at > moment);
+        OR EXISTS (SELECT FROM public.accepted_losses WHERE job_id IS NULL AND NOT (standing AND fences_intact) AND recorded_at > moment
+                     AND NOT EXISTS (SELECT FROM public.recovered_losses WHERE loss_id = id AND NOT is_in_doubt));
 END $$;
-COMMENT ON FUNCTION was_lost_since IS 'True if a restore or a failover may have lost commits from after this moment.';
+COMMENT ON FUNCTION was_lost_since IS 'True if a restore or a failover may have lost publishes from after this moment.';
+REVOKE ALL ON FUNCTION was_lost_since FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION was_lost_since TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
 
 CREATE FUNCTION doubt_about(answer answers, part answer_parts) RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE

@@ -12,18 +12,25 @@ END $$;
 COMMENT ON FUNCTION announce IS 'Writes an event, and an outbox row for each webhook that gets it.';
 REVOKE ALL ON FUNCTION announce FROM PUBLIC;
 
+CREATE FUNCTION announce_state(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM announce(
+        CASE WHEN job.status IN ('Queued', 'Running', 'Delivering') THEN 'job.' || lower(job.status)
+             WHEN job.status = 'OutcomeUnknown' THEN 'job.outcome_unknown'
+             ELSE 'job.ended' END,
+        job.tenant_id, job.destination_id, job.id,
+        jsonb_strip_nulls(jsonb_build_object(
+            'status', job.status, 'failure_reason', job.failure_reason, 'delivery_key', job.delivery_key,
+            'member_of', job.member_of, 'resends', job.resends,
+            'awaits_standing_order', CASE WHEN job.status = 'Failed' THEN awaits_standing_order(job) END)));
+END $$;
+COMMENT ON FUNCTION announce_state IS 'Writes the event for the state that a job has.';
+REVOKE ALL ON FUNCTION announce_state FROM PUBLIC;
+
 CREATE FUNCTION announce_job() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    PERFORM announce(
-        CASE WHEN NEW.status IN ('Queued', 'Running', 'Delivering') THEN 'job.' || lower(NEW.status)
-             WHEN NEW.status = 'OutcomeUnknown' THEN 'job.outcome_unknown'
-             ELSE 'job.ended' END,
-        NEW.tenant_id, NEW.destination_id, NEW.id,
-        jsonb_strip_nulls(jsonb_build_object(
-            'status', NEW.status, 'failure_reason', NEW.failure_reason, 'delivery_key', NEW.delivery_key,
-            'member_of', NEW.member_of, 'resends', NEW.resends,
-            'awaits_standing_order', CASE WHEN NEW.status = 'Failed' THEN awaits_standing_order(NEW) END)));
+    PERFORM announce_state(NEW);
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION announce_job IS 'Announces the new state of a job.';

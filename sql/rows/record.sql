@@ -76,15 +76,21 @@ GRANT EXECUTE ON FUNCTION confirm_rows TO waybill_api;
 
 CREATE FUNCTION unrecorded_deliveries(destination uuid) RETURNS text[] LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT ARRAY(
-        SELECT delivery_key FROM export_jobs AS job
-        WHERE destination_id = destination AND status = 'Completed' AND delivery_forgotten AND EXISTS (
-            SELECT FROM row_records AS known
-            WHERE destination_id = destination AND retired_at IS NULL AND send = 'once' AND wait_of_record(known) = 'restored'
-              AND job.created_at > coalesce((SELECT began_at FROM row_batches WHERE id = restored_after), '-infinity')
-              AND NOT EXISTS (SELECT FROM rows_carried_by(job) JOIN row_batches ON id = batch_id WHERE record_id = known.id AND built_at IS NOT NULL)
-              AND NOT EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND kind = 'skip' AND built_at > (SELECT max(recorded_at) FROM accepted_losses)))
-        ORDER BY created_at LIMIT 10)
+        SELECT DISTINCT called
+        FROM row_records AS known,
+             LATERAL (SELECT EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND kind = 'skip'
+                                       AND built_at > (SELECT max(recorded_at) FROM accepted_losses))) AS since (has_skipped),
+             LATERAL (SELECT delivery_key FROM export_jobs AS job
+                      WHERE NOT has_skipped AND destination_id = destination AND status = 'Completed' AND delivery_forgotten
+                        AND job.created_at > coalesce((SELECT began_at FROM row_batches WHERE id = restored_after), '-infinity')
+                        AND NOT EXISTS (SELECT FROM rows_carried_by(job) JOIN row_batches ON id = batch_id WHERE record_id = known.id AND built_at IS NOT NULL)
+                      UNION ALL
+                      SELECT format('the file that the answer %s is about', name) FROM answers_about_forgotten_files(destination) AS name WHERE NOT has_skipped
+                      UNION ALL
+                      SELECT journaled_without_rows(known)) AS delivery (called)
+        WHERE destination_id = destination AND retired_at IS NULL AND send = 'once' AND wait_of_record(known) = 'restored'
+        ORDER BY called LIMIT 10)
 $$;
-COMMENT ON FUNCTION unrecorded_deliveries IS 'Some deliveries that are known to have arrived in the time that a restore has lost, if nobody has skipped rows since.';
+COMMENT ON FUNCTION unrecorded_deliveries IS 'Some deliveries that a person, an answer or a journal shows to have arrived in the time that a restore has lost, and whose rows nobody has skipped since.';
 REVOKE ALL ON FUNCTION unrecorded_deliveries FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION unrecorded_deliveries TO waybill_api;

@@ -23,6 +23,7 @@ from servers import ROOT
 # With the GiB of disk that each needs at full size.
 GROUPS = {
     "files": (small_files.to_openssh, 2),
+    "journal": (small_files.journal, 2),
     "queue": (small_files.to_directory, 2),
     "rows": (large_files.rows, 3),
     "formats": (formats.files, 3),

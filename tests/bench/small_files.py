@@ -2,6 +2,7 @@
 
 import getpass
 import sys
+import tempfile
 from pathlib import Path
 
 from psycopg.sql import quote
@@ -63,6 +64,28 @@ def to_openssh(rig: Rig, plan: Plan) -> Figures:
     with rig.host() as host:
         got = plan.turns(lambda: {"ours": rate(few, rig.deliver(host, "far", few)), "sftp": puts(far, few)})
     yield Row(f"{few} such files, 20 ms away", "`sftp -b`, one session", "files/s", got["ours"], got["sftp"])
+
+
+def journal(rig: Rig, plan: Plan) -> Figures:
+    """A flush costs nothing where the data directory is in memory."""
+    jobs = plan.size(1000, 320)
+    create_small_table(rig)
+    rig.add("near", "SELECT * FROM small", rig.ssh_port)
+    memory = rig.stack.enter_context(tempfile.TemporaryDirectory(dir="/dev/shm"))
+
+    def rate(data: str) -> float:
+        with rig.host(f"directories.data = '{data}'") as host:
+            seconds = rig.deliver(host, "near", jobs)
+        emptied_inbox(jobs)
+        return jobs / seconds
+
+    got = plan.turns(lambda: {"disk": rate("data"), "memory": rate(memory)})
+    yield Row(f"{jobs:,} files of 10 KiB", "the same with the journal in memory", "files/s", got["disk"], got["memory"])
+    written = sum(file.stat().st_size for file in Path("data").glob("journal-*/*.jsonl"))
+    composing = rig.sql("""
+        SELECT 1000 * extract(epoch FROM clock_timestamp() - statement_timestamp()) / count(journal_entry(id, '{}')) FROM export_jobs""")
+    size = written / jobs / len(got["disk"]) / 1000
+    yield f"A file takes {size:.1f} kB of the journal, and PostgreSQL composes its entry in {composing:.2f} ms."
 
 
 def worker_script(rig: Rig) -> str:

@@ -59,7 +59,7 @@ bundles:
 # The names of Secrets to mount, each at /etc/waybill/secrets/NAME. The jobs get them too.
 secrets: []
 
-# Each pod's own volume, for the witness, the spool and compiled plugins.
+# Each pod's own volume, for the journal, the spool and compiled plugins.
 data:
   size: 10Gi
   storageClass: ""

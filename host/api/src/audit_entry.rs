@@ -11,7 +11,8 @@ use crate::requests::fields::MOST_WORDS;
 use crate::route::Route;
 
 /// The fields in which a person states something besides the reason, by operation. None of them holds a tenant's data.
-const STATEMENTS: [(&str, &[&str]); 16] = [
+const STATEMENTS: [(&str, &[&str]); 17] = [
+    ("database.recover", &["confirm", "host_missing", "anyway"]),
     ("job.approve", &["checksum"]),
     ("job.download", &["file", "clear_text"]),
     ("job.preview", &["file"]),

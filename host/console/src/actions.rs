@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use serde_json::{Map, Value};
 use uuid::Uuid;
 use waybill_api::requests::job_reads::ShowJob;
+use waybill_api::requests::recovery::RecoverDatabase;
 use waybill_api::requests::{access, bulk, job_changes, kept_files, owed_rows, partners, periods, resends};
 use waybill_api::{ENDPOINTS, Operation, Route};
 use waybill_operations::jobs::kept::Previews;
@@ -23,6 +24,7 @@ use crate::widgets::{copyable, findings};
 
 /// Performs the action, and returns the result to show in the form. A refusal is shown like any other result.
 pub async fn perform(visit: &Visit<'_>, name: &str, key: String, file: Option<Content>) -> String {
+    let is_plan = name == RecoverDatabase::ROUTE.name && visit.parameter("confirm").is_none();
     let performed = async {
         let is_action = |route: &Route| {
             route.writes()
@@ -37,11 +39,11 @@ pub async fn perform(visit: &Visit<'_>, name: &str, key: String, file: Option<Co
             return for_each_job(visit, route, &input, &key, serde_json::from_value(jobs)?).await;
         }
         let call =
-            waybill_api::Call { idempotency_key: route.writes().then_some(key), ..visit.call(route.name, input) };
+            waybill_api::Call { idempotency_key: (route.writes() && !is_plan).then_some(key), ..visit.call(route.name, input) };
         answer(visit, route, &visit.gateway.perform_with(call, file).await?)
     };
     // After a dry run the form stays open, to be sent for real.
-    let is_done = visit.parameter("dry_run").is_none();
+    let is_done = visit.parameter("dry_run").is_none() && !is_plan;
     let markup = performed
         .await
         .map_or_else(|error| refusal(visit, error), |answer| html! { div data-done[is_done] { (answer) } });
@@ -110,7 +112,7 @@ fn input(visit: &Visit<'_>, route: &Route) -> Result<Map<String, Value>> {
             ("destinations", _) => destinations.push(value),
             (
                 "file_removed" | "build_anew" | "started_again" | "exactly" | "all" | "anyway" | "and_earlier"
-                | "dry_run",
+                | "dry_run" | "host_missing",
                 _,
             ) => {
                 input.insert(name.to_owned(), true.into());
@@ -152,6 +154,8 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
         html! { p.note.good { "The job is created. " a data-follow href=(visit.job_link(field("job"))) { "Open it" } } }
     } else if visit.parameter("dry_run").is_some() {
         html! { p.note.idle { b { "Dry run. " } (prose(visit, field("sentence"))) } }
+    } else if route.name == RecoverDatabase::ROUTE.name {
+        crate::pages::recovery::plan(visit, &serde_json::from_value(answer.clone())?)
     } else if route.name == access::CreateToken::ROUTE.name {
         html! { p.note.good { "Copy the token now. It is not shown again." } (copyable(field("token"))) }
     } else if route.name == bulk::CancelJobs::ROUTE.name {

@@ -19,6 +19,10 @@ impl Fence for JobRecord {
             if self.fence_asked.swap(true, Ordering::SeqCst) {
                 return Err(FenceRefused { why: "this attempt has asked before".to_owned() });
             }
+            if !self.conditions.keyed.queries.is_empty() {
+                let journaled = self.with_retries(|| store::journal_rows(&self.pool, self.job, self.attempt));
+                journaled.await.map_err(|error| FenceRefused { why: error_chain(&error) })?;
+            }
             let accepted = self.with_retries(|| store::accepted_meanwhile(&self.pool, self.job));
             if self.original.is_some() && accepted.await.map_err(|error| FenceRefused { why: error_chain(&error) })? {
                 self.original_delivered.store(true, Ordering::SeqCst);

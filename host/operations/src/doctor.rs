@@ -122,7 +122,7 @@ impl Examination {
             problem(
                 "restore",
                 self.health.held.then(|| "the database was restored or failed over".to_owned()),
-                "All jobs are held back. See `waybill database show`.",
+                "All jobs are held back. Run `waybill database recover`; `waybill database show` lists what is held.",
             ),
             problem(
                 "database_settings",

@@ -23,7 +23,7 @@ pub struct Database {
 pub struct Directories {
     /// The directory that holds the bundles, one subdirectory for each partner. `WAYBILL_PARTNERS` overrides this key.
     pub partners: PathBuf,
-    /// The host's own directory. It holds the spool, compiled plugins, the file by which the host notices a restore, and the
+    /// The host's own directory. It holds the spool, compiled plugins, the journal for the recovery after a restore, and the
     /// database of `--embedded`. `WAYBILL_DATA` overrides this key.
     pub data: PathBuf,
     /// The directory for compiled plugins. By default it lies below `data`; with `--embedded` it is the cache of `waybill plugin

@@ -2,6 +2,7 @@
 //! who follows the advice reaches green. `make simulation` runs many seeds.
 
 mod operator;
+mod restore;
 mod source;
 mod world;
 
@@ -12,6 +13,7 @@ use rand::seq::{IndexedRandom as _, IteratorRandom as _};
 use rand::{RngExt as _, SeedableRng as _};
 use time::Duration;
 
+use self::restore::Damage;
 use self::source::Payment;
 use self::world::{Luck, World};
 
@@ -38,7 +40,12 @@ async fn in_a_year_no_row_arrives_twice_and_none_is_lost_in_silence() -> Result<
         let mut random = StdRng::seed_from_u64(seed);
         let options = ["", "bad_rows = 'hold'", "bad_rows = 'hold'\nmax_rows = 12"].choose(&mut random).unwrap();
         let mut world = Box::pin(World::new(seed.is_multiple_of(2), options)).await.unwrap();
-        let error = Box::pin(live(&mut world, &mut random)).await.err()?;
+        let damage = match seed % 5 {
+            3 => Damage::LatestFile,
+            4 => Damage::Everything,
+            _ => Damage::Nothing,
+        };
+        let error = Box::pin(live(&mut world, &mut random, damage)).await.err()?;
         Some(format!("{}\nSEEDS={seed} has failed: {error:#}", world.steps.join("\n")))
     });
     let failures: Vec<_> = years.buffer_unordered(2).filter_map(std::future::ready).collect().await;
@@ -46,7 +53,7 @@ async fn in_a_year_no_row_arrives_twice_and_none_is_lost_in_silence() -> Result<
     Ok(())
 }
 
-async fn live(world: &mut World, random: &mut StdRng) -> Result<()> {
+async fn live(world: &mut World, random: &mut StdRng, damage: Damage) -> Result<()> {
     use Luck::{Arrives, ArrivesUnseen, Fails, FailsUnseen, HasARowRefused, IsCanceled, IsRefused};
     let backup = random.random_range(2..22);
     for fortnight in 0..26 {
@@ -62,8 +69,8 @@ async fn live(world: &mut World, random: &mut StdRng) -> Result<()> {
             world.steps.push("  backup".to_owned());
             world.back_up().await?;
         } else if fortnight == backup + 3 {
-            world.steps.push("  restore".to_owned());
-            world.restore().await?;
+            world.steps.push(format!("  restore; the journal has lost: {damage:?}"));
+            Box::pin(world.restore(damage)).await?;
         }
         if random.random_bool(0.5) {
             world.balance().await?;

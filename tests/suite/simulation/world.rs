@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
-use sqlx::AssertSqlSafe;
 use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_plugin::{CallError, Destination, FailureKind};
@@ -35,6 +34,9 @@ pub enum Luck {
     HasARowRefused,
 }
 
+/// The digest and the result of each row that an answer names. The row 0 stands for the whole file.
+type Verdicts = BTreeMap<u32, (Uuid, &'static str)>;
+
 pub struct World {
     pub db: KeyedDestination,
     destination: Destination,
@@ -51,6 +53,10 @@ pub struct World {
     pub arrived: BTreeSet<Uuid>,
     /// The rows that a person has let leave once more, by confirming the record after a restore.
     pub may_repeat: BTreeSet<u32>,
+    /// The answers since the backup, each with its job.
+    pub answers: Vec<(Uuid, Verdicts)>,
+    /// The host's data directory.
+    pub data: tempfile::TempDir,
     pub steps: Vec<String>,
 }
 
@@ -81,8 +87,11 @@ impl World {
             partner,
             arrived,
             may_repeat,
+            answers: Vec::new(),
+            data: tempfile::tempdir()?,
             steps,
         };
+        world.db.worker.keep_witness(world.data.path(), 1).await?;
         world.register().await?;
         Ok(world)
     }
@@ -154,18 +163,15 @@ impl World {
             Luck::ArrivesUnseen | Luck::FailsUnseen => DeliveryOutcome::OutcomeUnknown,
             _ => DeliveryOutcome::Completed,
         };
+        store::journal_rows(&self.db.worker, job, of.attempt).await?;
         self.db.publish(Build { of, taken: rows.keys().copied().collect() }, outcome).await?;
         match luck {
             Luck::Fails | Luck::FailsUnseen => return Ok(()),
-            Luck::IsRefused if !rows.is_empty() => {
-                self.db.answer(Some(job), &[(0, "refused")]).await?;
-                // The reconciler announces that after its next look.
-                return self.db.ask(&format!("announce_contradiction('{job}', 'refused')")).await.map(drop);
-            }
+            Luck::IsRefused if !rows.is_empty() => return self.answer(job, &[(0, "refused")]).await,
             Luck::HasARowRefused if rows.len() > 1 => {
                 let refused = rows.pop_first().map(|(id, _)| (id, "refused"));
                 let says: Vec<_> = rows.keys().map(|id| (*id, "accepted")).chain(refused).collect();
-                self.db.answer_by(self.digests().await?, Some(job), &says).await?;
+                self.answer(job, &says).await?;
             }
             _ => {}
         }
@@ -181,32 +187,22 @@ impl World {
         Ok(())
     }
 
-    pub async fn back_up(&self) -> Result<()> {
-        self.on_each_table(
-            "DROP SCHEMA IF EXISTS backup CASCADE; CREATE SCHEMA backup",
-            "CREATE TABLE backup.%1$I AS SELECT %2$s FROM %1$I",
-        )
-        .await
-    }
-
-    /// Loads the data of the backup, as `pg_restore --data-only` does. A person declares that, and accepts the loss.
-    pub async fn restore(&self) -> Result<()> {
-        let load = "DELETE FROM %1$I; INSERT INTO %1$I (%2$s) OVERRIDING SYSTEM VALUE TABLE backup.%1$I";
-        self.on_each_table("SET LOCAL session_replication_role = replica", load).await?;
-        self.db.program("database", &["restored", "--reason", "backup", "--as", "rosa"])?.says(0, &[]);
-        self.register().await?;
-        self.db.program("database", &["accept", "--all", "--lost", "weeks", "--as", "rosa"])?.says(0, &[]);
+    async fn answer(&mut self, job: Uuid, says: &[(u32, &'static str)]) -> Result<()> {
+        let digest = self.digests().await?;
+        let says: Verdicts = says.iter().map(|(id, result)| (*id, (digest(*id), *result))).collect();
+        self.read_answer(job, &says).await?;
+        self.answers.push((job, says));
         Ok(())
     }
 
-    async fn on_each_table(&self, first: &str, each: &str) -> Result<()> {
-        let script = format!(
-            "DO $do$ DECLARE one record; BEGIN {first};
-             FOR one IN SELECT relname, string_agg(quote_ident(attname), ',' ORDER BY attnum) AS columns FROM pg_class JOIN pg_attribute ON attrelid = oid
-                        WHERE relnamespace = 'public'::regnamespace AND relkind = 'r' AND attnum > 0 AND NOT attisdropped AND attgenerated = '' GROUP BY 1
-             LOOP EXECUTE format('{each}', one.relname, one.columns); END LOOP; END $do$"
-        );
-        Ok(sqlx::raw_sql(AssertSqlSafe(script)).execute(&self.db.admin).await.map(drop)?)
+    pub async fn read_answer(&self, job: Uuid, says: &Verdicts) -> Result<()> {
+        let results: Vec<_> = says.iter().map(|(id, (_, result))| (*id, *result)).collect();
+        self.db.answer_by(|id| says[&id].0, Some(job), &results).await?;
+        if says.contains_key(&0) {
+            // The reconciler announces that after its next look.
+            self.db.ask(&format!("announce_contradiction('{job}', 'refused')")).await?;
+        }
+        Ok(())
     }
 }
 

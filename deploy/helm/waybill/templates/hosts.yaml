@@ -8,7 +8,7 @@
 {{- if and $bundles.volume $bundles.partners }}
 {{- fail "set either bundles.volume or bundles.partners" }}
 {{- end }}
-# A StatefulSet, because each host must find its own witness again after a restart.
+# A StatefulSet, because each host must find its own journal again after a restart.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -20,6 +20,7 @@ pub mod owed;
 pub mod owed_rows;
 pub mod partners;
 pub mod periods;
+pub mod recovery;
 pub mod replacements;
 pub mod resends;
 pub mod rows;

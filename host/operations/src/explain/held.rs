@@ -8,7 +8,8 @@ use super::step::{Condition, Step};
 use crate::action::{Action, Outcome};
 
 pub(crate) const STATUS: &str = "It is held back, and may have been delivered: the database was restored or failed over, \
-                                 and may have forgotten what became of it, or of an earlier job with its key.";
+                                 and may have forgotten what became of it, or of an earlier job with its key. \
+                                 `waybill database recover` settles that by the hosts' journals.";
 
 pub(super) const KEY_IN_DOUBT: &str = "But the database was restored or failed over since, and may have forgotten a \
                                        replacement that delivered its key.";

@@ -178,6 +178,9 @@ fn of_event(event: &AttemptEvent) -> String {
         EventKind::AttemptsExhausted => {
             format!("All attempts were used up, so the job was given up. Nothing was sent. {}", why_exhausted(event))
         }
+        EventKind::ResolvedByRecovery if detail.is_some_and(|detail| detail.get("from_journal").is_some()) => {
+            "After a restore, the job returned from a host's journal, which had no outcome.".to_owned()
+        }
         EventKind::ResolvedByRecovery => ended(
             format!("The worker's lease expired during the delivery. Recovery recorded {}.", text("/outcome")),
             &grounds,

@@ -129,6 +129,6 @@ pub(super) async fn unanswered(
 }
 
 pub(super) fn held() -> OperationError {
-    let text = "The database was restored, and nobody has accepted the loss yet. Nothing was recorded. Begin with `waybill database show`, and repeat this after `waybill database accept`.";
+    let text = "The database was restored, and nobody has accepted the loss yet. Nothing was recorded. Begin with `waybill database recover`. If a journal is missing, repeat this after `waybill database accept`.";
     OperationError::conflict("HistoryUnknown", Message::new(text))
 }

@@ -13,6 +13,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::storable;
 use crate::database::write::Write;
+use crate::restores::journal_entries::journal_outcome;
 
 /// How a delivery ended, by the verdict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,9 +77,9 @@ pub async fn finish_delivery(pool: &Pool, finish: Finish, receipt: Option<&Evide
         job,
         tenant: None,
         ask: AskTheRow::AfterALostAnswer,
-        landed: landed_if(move |found| (found.is(status, attempt) && found.failure_reason == reason).then_some(())),
+        landed: landed_if(move |found| (found.is(status, attempt) && found.failure_reason == reason).then_some(None)),
     };
-    boundary
+    let mut write = boundary
         .run(pool, async move |mut connection| {
             let row = sqlx::query_file!(
                 "src/attempts/finish_delivery.sql",
@@ -93,7 +94,13 @@ pub async fn finish_delivery(pool: &Pool, finish: Finish, receipt: Option<&Evide
             )
             .fetch_optional(&mut *connection)
             .await?;
-            Ok(row.map(|_| ()))
+            Ok(row.map(|row| row.for_journal))
         })
-        .await
+        .await?;
+    if let Write::Written(outcome) = &mut write
+        && let Some(outcome) = outcome.take()
+    {
+        journal_outcome(pool, job, attempt, outcome).await;
+    }
+    Ok(write.map(drop))
 }

@@ -3,7 +3,8 @@
 //! The fence updates the job's row, so that a takeover that waited for the row evaluates its conditions again. A mere
 //! lock would let both commit.
 //!
-//! `Written` permits one publish. Nothing may be sent if the write is refused, which happens if a takeover came first,
+//! `Written` permits one publish, and comes only once the host's journal is flushed.
+//! Nothing may be sent if the write is refused, which happens if a takeover came first,
 //! the job is held after a restore, its key is known to be delivered, a newer file has its name, or the fence was
 //! passed already.
 
@@ -16,6 +17,7 @@ use crate::database::connection::Connection;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::write::Write;
+use crate::restores::journal_entries::journal_publish;
 use crate::restores::witness::CommittedFence;
 
 /// Commits that this attempt is about to publish in this form. After a lost reply the row tells: only this attempt could
@@ -28,22 +30,19 @@ pub async fn intend_publish(pool: &Pool, job: Uuid, attempt: Uuid, form: Publish
         tenant: None,
         // Not `Always`, because an attempt that calls this twice must not be permitted to publish twice.
         ask: AskTheRow::AfterALostAnswer,
-        landed: Box::new({
-            let pool = pool.clone();
-            move |connection, found| {
-                Box::pin(async move {
-                    if !(found.is(Status::Delivering, attempt) && found.publish_intended) {
-                        return Ok(None);
-                    }
-                    remember(&pool, connection, job, attempt).await.map(Some)
-                })
-            }
+        landed: Box::new(move |connection, found| {
+            Box::pin(async move {
+                if !(found.is(Status::Delivering, attempt) && found.publish_intended) {
+                    return Ok(None);
+                }
+                committed(connection, job, attempt).await.map(Some)
+            })
         }),
     };
-    let witness = pool.witness().cloned();
-    boundary
+    let write = boundary
         .run(pool, async move |mut connection| {
-            let at = sqlx::query_scalar!(
+            sqlx::query_as!(
+                Fenced,
                 "-- store::intend_publish
                  -- Whoever records an earlier delivery of the key waits for this lock, or is waited for.
                  WITH earlier AS MATERIALIZED (
@@ -67,35 +66,40 @@ pub async fn intend_publish(pool: &Pool, job: Uuid, attempt: Uuid, form: Publish
                      RETURNING id, attempt_id, claimed_by, publish_intended_at)
                  INSERT INTO export_attempt_events (job_id, attempt_id, kind, worker_id, detail, recorded_at)
                  SELECT id, attempt_id, 'PublishIntended', claimed_by, $3, publish_intended_at FROM intended
-                 RETURNING recorded_at",
+                 RETURNING recorded_at AS at, journal_entry(job_id, detail) AS entry",
                 job,
                 attempt,
                 detail
             )
             .fetch_optional(&mut *connection)
-            .await?;
-            if let Some((witness, at)) = witness.zip(at) {
-                witness.remember(&CommittedFence { job, attempt, at });
-            }
-            Ok(at.map(drop))
+            .await
         })
-        .await
+        .await?;
+    let Write::Written(Fenced { at, entry }) = write else { return Ok(write.map(drop)) };
+    journal_publish(pool, &CommittedFence { job, attempt, at }, entry).await.map(Write::Written)
 }
 
-/// Records in the witness file a fence that has committed, although its reply was lost.
+/// Writes to the journal a fence that has committed, although its reply was lost.
 pub async fn witness_fence(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<(), StoreError> {
-    remember(pool, &mut *pool.acquire("witness_fence").await?, job, attempt).await
+    let Fenced { at, entry } = committed(&mut *pool.acquire("witness_fence").await?, job, attempt).await?;
+    journal_publish(pool, &CommittedFence { job, attempt, at }, entry).await
 }
 
-async fn remember(pool: &Pool, connection: &mut Connection, job: Uuid, attempt: Uuid) -> Result<(), StoreError> {
-    let Some(witness) = pool.witness() else { return Ok(()) };
-    let at = sqlx::query_scalar!(
-        r#"-- store::witness_fence
-           SELECT clock_timestamp() AS "now!""#
+struct Fenced {
+    at: time::OffsetDateTime,
+    entry: Option<String>,
+}
+
+async fn committed(connection: &mut Connection, job: Uuid, attempt: Uuid) -> Result<Fenced, StoreError> {
+    sqlx::query_as!(
+        Fenced,
+        "-- store::witness_fence
+         SELECT recorded_at AS at, journal_entry(job_id, detail) AS entry FROM export_attempt_events
+         WHERE job_id = $1 AND attempt_id = $2 AND kind = 'PublishIntended'",
+        job,
+        attempt
     )
     .fetch_one(connection)
     .await
-    .map_err(|error| StoreError::sort("witness_fence", error))?;
-    witness.remember(&CommittedFence { job, attempt, at });
-    Ok(())
+    .map_err(|error| StoreError::sort("witness_fence", error))
 }

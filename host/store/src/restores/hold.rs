@@ -124,7 +124,7 @@ pub async fn standing_order_is_held(pool: &Pool, destination: Uuid) -> Result<bo
     run!(pool, "standing_order_is_held", query.fetch_one)
 }
 
-async fn read(connection: &mut Connection) -> Result<Hold, sqlx::Error> {
+pub(super) async fn read(connection: &mut Connection) -> Result<Hold, sqlx::Error> {
     let jobs = jobs(connection).await?;
     let mut undelivered = undelivered(connection).await?;
     let listed: std::collections::HashSet<_> = jobs.iter().map(|held| (held.tenant, &held.delivery_key)).collect();

@@ -1,5 +1,5 @@
-//! The witness is a host's latest publish fence, kept in a file outside the database. A database that does not know
-//! this fence has lost commits.
+//! The witness is a host's latest publish fence, kept in a small file beside its journal. A database that does not
+//! know this fence has lost commits.
 //!
 //! Each new connection presents the witness before any other statement, so a restore under a running host is noticed
 //! too. The file is written before the publish is sent. It is not flushed, so after a power cut it may hold an older
@@ -7,15 +7,19 @@
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use sqlx::PgExecutor;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
+use super::journal::Journal;
+
 #[derive(Debug, Clone)]
 pub(crate) struct Witness {
     file: PathBuf,
+    pub journal: Arc<Journal>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -29,7 +33,10 @@ pub(crate) struct CommittedFence {
 impl Witness {
     /// `installation` survives every restore. It keeps the witness of one installation from being presented to another.
     pub fn new(directory: &Path, installation: i64) -> Self {
-        Self { file: directory.join(format!("witness-{installation}.json")) }
+        Self {
+            file: directory.join(format!("witness-{installation}.json")),
+            journal: Journal::new(directory.join(format!("journal-{installation}"))),
+        }
     }
 
     pub fn remember(&self, fence: &CommittedFence) {
@@ -48,17 +55,19 @@ impl Witness {
         }
     }
 
-    pub async fn present(&self, connection: impl PgExecutor<'_>) -> Result<(), sqlx::Error> {
-        let fence: CommittedFence = match std::fs::read(&self.file)
-            .and_then(|bytes| Ok(serde_json::from_slice(&bytes)?))
-        {
-            Ok(fence) => fence,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+    pub fn read(&self) -> Option<CommittedFence> {
+        match std::fs::read(&self.file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+            Ok(fence) => Some(fence),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => {
                 tracing::warn!(file = %self.file.display(), %error, "the witness cannot be read; a restore may go unnoticed");
-                return Ok(());
+                None
             }
-        };
+        }
+    }
+
+    pub async fn present(&self, connection: impl PgExecutor<'_>) -> Result<(), sqlx::Error> {
+        let Some(fence) = self.read() else { return Ok(()) };
         let forgotten = sqlx::query_scalar!(
             r#"-- store::present_witness
                SELECT present_witness($1, $2, $3) AS "forgotten!""#,
@@ -67,7 +76,7 @@ impl Witness {
             fence.at
         );
         if forgotten.fetch_one(connection).await? {
-            tracing::error!(job = %fence.job, "the database has forgotten a delivery of this host; all jobs are held back (waybill database show)");
+            tracing::error!(job = %fence.job, "the database has forgotten a delivery of this host; all jobs are held back (waybill database recover)");
         }
         Ok(())
     }

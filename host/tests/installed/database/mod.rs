@@ -2,6 +2,7 @@
 
 mod costs;
 mod holds;
+mod recoveries;
 mod released;
 mod released_host;
 mod restores;

@@ -21,7 +21,10 @@ use super::history::{self, History, Notes, PartnerLog, Publish, stem};
 
 pub const PAST_THE_LEASE: Duration = Duration::from_secs(6);
 /// Statements that a worker makes whether or not it has a job, and those of a login, which a job with a kept session lacks.
-const ROUTINE: [&str; 9] = [
+const ROUTINE: [&str; 12] = [
+    "present_journal",
+    "journal_requests",
+    "note_copied_requests",
     "receive_wakeups",
     "renew",
     "watch_stop",

@@ -63,6 +63,7 @@ pub struct Machines {
     postgres: Option<failover::Server>,
     nats: Option<NatsServer>,
     revision: u32,
+    restores: u32,
 }
 
 impl Machines {
@@ -74,7 +75,7 @@ impl Machines {
         acme.ok("sed -i 's/^revision.*/revision = 2/' partners/*/partner.toml");
         let spool = SmallDisk::mount(&acme.path("data0/spool"), 1024)?;
         let hosts = futures::future::try_join_all((0..3).map(|number| host(acme, number))).await?;
-        Ok(Self { hosts, spool, postgres: Some(postgres), nats, revision: 2 })
+        Ok(Self { hosts, spool, postgres: Some(postgres), nats, revision: 2, restores: 0 })
     }
 
     pub async fn suffer(&mut self, world: &World, fault: Fault, dice: &mut StdRng) -> anyhow::Result<()> {
@@ -170,6 +171,7 @@ impl Machines {
     }
 
     /// A failover goes undeclared, under running hosts. A restore follows docs/guides/operation/restore.md, but host 0 is only paused.
+    /// Every other restore, beginning with the first, loses the journal of host 2.
     async fn lose_commits(&mut self, world: &World, is_failover: bool, dice: &mut StdRng) -> anyhow::Result<()> {
         let postgres = self.postgres.take().unwrap();
         let (kept, cancellations) =
@@ -189,6 +191,11 @@ impl Machines {
             (notes.accepted, notes.canceled, notes.called_off) = (kept.accepted, kept.canceled, kept.called_off);
             notes.revived.extend(world.cancellations.borrow()[cancellations..].iter().cloned());
         }
+        self.restores += u32::from(!is_failover);
+        let loses_journal = !is_failover && self.restores % 2 == 1;
+        if loses_journal {
+            world.acme.ok("rm -r data2/journal-* data2/witness-*");
+        }
         if !is_failover {
             world.acme.ok("waybill database restored --reason backup");
             self.hosts[0].signal(Signal::CONT);
@@ -197,7 +204,7 @@ impl Machines {
         drop(stopped);
         sleep(A_WHILE).await;
         let _stopped = world.clients.write().await;
-        operator::accept_loss(world, dice).await
+        Box::pin(operator::recover(world, dice, loses_journal)).await
     }
 }
 

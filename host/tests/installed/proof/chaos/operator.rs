@@ -51,10 +51,32 @@ pub async fn settle(world: &World) -> anyhow::Result<()> {
     settled.await.with_context(|| open.last().map(|job| world.acme.explain(text(&job["job"])).said).unwrap_or_default())
 }
 
-/// The steps of docs/guides/operation/restore.md from the third on.
-pub async fn accept_loss(world: &World, dice: &mut StdRng) -> anyhow::Result<()> {
+/// Follows docs/guides/operation/restore.md, once the hosts run again.
+pub async fn recover(world: &World, dice: &mut StdRng, has_lost_a_journal: bool) -> anyhow::Result<()> {
     anyhow::ensure!(world.api.get("database").await?["on_hold"] == true, "the loss went unnoticed");
     world.orphans.borrow_mut().extend(world.partner.temporary_files()?);
+    let applied = wait::until("the journals", async || {
+        let plan = world.acme.ok("waybill database recover --dry-run --json").json();
+        let is_read = |host: &&Value| host["state"] == "read";
+        if plan["hosts"].as_array().unwrap().iter().filter(is_read).count() < 3 {
+            return Ok(None);
+        }
+        let applied = world.acme.run(&format!("waybill database recover --confirm {} --json", text(&plan["code"])));
+        Ok((!applied.said.contains("PlanChanged")).then(|| applied.json()))
+    });
+    let applied = applied.await?;
+    println!("       {}", text(&applied["sentence"]));
+    anyhow::ensure!(applied["ends_hold"] == !has_lost_a_journal, "{applied:#}");
+    // This person no longer wants the cancellations and edits of the lost time.
+    for name in applied["disabled"].as_array().unwrap() {
+        world.acme.ok(&format!("waybill destination enable {} --reason recovered", text(name)));
+    }
+    world.sets.commits_were_lost();
+    if has_lost_a_journal { accept_loss(world, dice).await } else { world.give_standing_orders().await }
+}
+
+/// Asks the partner about what no journal has.
+async fn accept_loss(world: &World, dice: &mut StdRng) -> anyhow::Result<()> {
     let allowed_for = world.acme.ok(
         "psql $DB -Atc \"SELECT delivery_key FROM export_jobs WHERE status NOT IN ('Failed', 'Canceled', 'Stopped')\"",
     );
@@ -80,7 +102,6 @@ pub async fn accept_loss(world: &World, dice: &mut StdRng) -> anyhow::Result<()>
         anyhow::ensure!(!world.partner.has(text(&job["delivery_key"]))?, "it could not be closed: {job}");
     }
     world.api.insist("POST database/acceptances", &json!({ "all": true, "lost": "some seconds" })).await?;
-    world.sets.commits_were_lost();
     world.rows.commits_were_lost(world)?;
     world.answers.commits_were_lost(world, dice)?;
     schedule::resume(world).await?;

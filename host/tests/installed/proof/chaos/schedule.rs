@@ -113,6 +113,25 @@ pub async fn resume(world: &World) -> anyhow::Result<()> {
     let name = world.schedule.name();
     let ours = listed.as_array().unwrap().iter().find(|one| one["name"] == name).context("the schedule is gone")?;
     let mut last = seconds(text(&ours["last_run"]));
+    // Between two files of the journals, the host whose journal is lost may have delivered others.
+    for open in ours["open_periods"].as_array().unwrap() {
+        let (mut reached, end) = (seconds(text(&open["start"])), seconds(text(&open["end"])));
+        let within: Vec<_> =
+            delivered.iter().map(|(_, period)| period).filter(|sent| (reached..end).contains(&sent.start)).collect();
+        if within.is_empty() || end > last {
+            continue;
+        }
+        for sent in within.into_iter().chain([&(end..end)]) {
+            if sent.start > reached {
+                create_by_hand(world, &(reached..sent.start)).await?;
+            }
+            reached = sent.end;
+        }
+        world.acme.ok(&format!(
+            "waybill schedule skip-period {DESTINATION} {name} --start {} --reason 'their log'",
+            text(&open["start"])
+        ));
+    }
     for (_, period) in delivered {
         if period.start > last {
             create_by_hand(world, &(last..period.start)).await?;

@@ -1,0 +1,43 @@
+//! The plan of a recovery after a restore, in the form that applies it.
+
+use maud::{Markup, html};
+use serde_json::json;
+use waybill_api::requests::fields::Done;
+use waybill_api::requests::recovery::RecoverDatabase;
+use waybill_operations::recover::{DELIVERY_COLUMNS, RecoveryPlan, delivery_cells};
+
+use crate::visit::Visit;
+use crate::widgets::form::{Form, check};
+use crate::widgets::table::{Cell, Table};
+use crate::widgets::text::prose;
+
+const MOST_SHOWN: usize = 100;
+
+pub(super) fn form() -> Form {
+    Form::new::<RecoverDatabase>("Recover", json!({}))
+        .means("This compares the hosts' journals with the database and the partners' folders. Nothing changes until you confirm the plan.")
+        .with(check("host_missing", "Another host has delivered since the backup, and its journal is lost"))
+        .with(check("anyway", "New files at the partners that no journal has are not ours"))
+        .sent_on_opening()
+}
+
+/// The answer stands within the form, so its checkbox goes with the next request.
+pub(crate) fn plan(visit: &Visit<'_>, done: &Done<RecoveryPlan>) -> Markup {
+    let (plan, deliveries) = (&done.about, &done.about.evidence.deliveries);
+    let latest = deliveries.iter().rev().take(MOST_SHOWN).map(|one| delivery_cells(one).map(|text| Cell::text(&text)));
+    html! {
+        p.note.good[plan.evidence.ends_hold].warn[!plan.evidence.ends_hold] { (prose(visit, &done.sentence)) }
+        @if deliveries.len() > MOST_SHOWN { p.faint { "These are the latest " (MOST_SHOWN) " forgotten files." } }
+        @if !deliveries.is_empty() { (Table::new(DELIVERY_COLUMNS, latest).markup("")) }
+        @for section in plan.sections() {
+            p { b { (prose(visit, section.heading)) } }
+            ul { @for line in &section.lines { li { (line) } } }
+        }
+        @if done.outcome == "DryRun" {
+            label.check {
+                input type="checkbox" name="confirm" value=(plan.code);
+                "I confirm this plan" small { (plan.statement().unwrap_or_default()) }
+            }
+        }
+    }
+}

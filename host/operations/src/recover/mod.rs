@@ -1,0 +1,9 @@
+//! Recovers from a restore by the evidence: the hosts' journals, the partners' folders and their answers.
+
+pub mod contradictions;
+mod folders;
+mod plan;
+mod text;
+
+pub use plan::{RecoveryPlan, recover};
+pub use text::{DELIVERY_COLUMNS, Section, delivery_cells};

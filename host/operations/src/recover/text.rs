@@ -1,0 +1,141 @@
+//! The plan of a recovery in words, for the terminal and the console.
+
+use waybill_store::recover::{ForgottenDelivery, HostJournal, JournalState, LostRequest};
+
+use super::plan::RecoveryPlan;
+use crate::words::{counted, grouped};
+
+pub const DELIVERY_COLUMNS: [&str; 6] = ["Destination", "File", "Number", "Rows", "Published", "Returns as"];
+
+pub struct Section {
+    pub heading: &'static str,
+    pub lines: Vec<String>,
+}
+
+impl RecoveryPlan {
+    pub fn summary(&self, is_applied: bool) -> String {
+        let evidence = &self.evidence;
+        let returned =
+            counted(evidence.deliveries.iter().filter(|one| one.status.is_some()).count() as u64, "forgotten file");
+        let unknown = evidence.deliveries.iter().filter(|one| one.status.as_deref() == Some("OutcomeUnknown")).count();
+        let mut sentences = vec![match (is_applied, evidence.ends_hold) {
+            (false, true) => format!("This plan puts {returned} on record, and ends the hold."),
+            (false, false) => format!(
+                "This plan puts {returned} on record. It does not end the hold, because the evidence is incomplete."
+            ),
+            (true, true) => format!("The recovery has put {returned} on record, and has ended the hold."),
+            (true, false) => format!(
+                "The recovery has put {returned} on record. All jobs are still held, because the evidence is incomplete. Repeat it if a \
+                 journal turns up. Otherwise ask the partners what else they have got: `waybill database show` lists what waits for that."
+            ),
+        }];
+        if unknown > 0 {
+            sentences.push(format!(
+                "After the hold, the hosts look for evidence on {}.",
+                counted(unknown as u64, "unknown outcome")
+            ));
+        }
+        if !evidence.awaits_answers.is_empty() {
+            let destinations = counted(evidence.awaits_answers.len() as u64, "destination");
+            sentences.push(format!("At {destinations}, jobs wait until the hosts have read the partner's answers, and each fits a delivery; `waybill doctor` reports what keeps waiting."));
+        }
+        if evidence.open_periods > 0 {
+            sentences.push(format!(
+                "The schedules are left with {} without a file, which `waybill status` reports.",
+                counted(evidence.open_periods, "period")
+            ));
+        }
+        sentences.join(" ")
+    }
+
+    /// What a person says by confirming the plan.
+    pub fn statement(&self) -> Option<String> {
+        let since = self.evidence.known_until;
+        self.evidence.ends_hold.then(|| format!("By confirming, you state that no host has delivered since {since} except those whose journals were read."))
+    }
+
+    /// All that a person must read besides the deliveries. No section is empty.
+    pub fn sections(&self) -> Vec<Section> {
+        let evidence = &self.evidence;
+        let mut hosts: Vec<_> = evidence.hosts.iter().map(host_line).collect();
+        hosts.extend(hosts.is_empty().then(|| "No journal was read. Start the hosts, and repeat this.".to_owned()));
+        let obstacles = evidence
+            .deliveries
+            .iter()
+            .filter_map(|one| Some(format!("{} at {}: {}", one.file, one.destination_name, one.obstacle.as_ref()?)));
+        let unsent = self.will_be_sent.iter().map(|held| format!("{} at {}", held.delivery_key, held.destination_name));
+        let sections = [
+            ("Hosts:", hosts),
+            ("These were published too, and no journal has them:", evidence.unjournaled.clone()),
+            ("The partners have these new files, and no journal has them:", evidence.unknown_files.clone()),
+            ("These files cannot return to the record:", obstacles.collect()),
+            ("These folders were not compared with the journals:", self.unread_folders.clone()),
+            (
+                "These requests are lost. After the recovery, repeat those that you still want:",
+                evidence.lost_requests.iter().map(request_line).collect(),
+            ),
+            (
+                "These destinations are disabled until you have done so, and have run `waybill partner resume NAME --reason WHY`:",
+                evidence.disabled.clone(),
+            ),
+            ("No journal has a publish of these open jobs, so they go on:", unsent.collect()),
+            ("These still need a person:", self.keep_waiting.clone()),
+        ];
+        sections
+            .into_iter()
+            .filter(|(_, lines)| !lines.is_empty())
+            .map(|(heading, lines)| Section { heading, lines })
+            .collect()
+    }
+}
+
+pub fn delivery_cells(delivery: &ForgottenDelivery) -> [String; 6] {
+    let state = match delivery.status.as_deref() {
+        Some("Completed") => "Delivered",
+        Some("OutcomeUnknown") if delivery.is_in_folder => "Outcome unknown; the name is in their folder",
+        Some("OutcomeUnknown") => "Outcome unknown",
+        Some(other) => other,
+        None => "It cannot return",
+    };
+    [
+        delivery.destination_name.clone(),
+        delivery.file.clone(),
+        delivery.serial.map(|serial| serial.to_string()).unwrap_or_default(),
+        delivery.rows.map(grouped).unwrap_or_default(),
+        delivery.published_at.to_string(),
+        state.to_owned(),
+    ]
+}
+
+fn host_line(host: &HostJournal) -> String {
+    let (files, seen) = (counted(host.publishes, "forgotten file"), host.seen_at);
+    let state = match host.state {
+        JournalState::Read => format!("Its journal was read, and has {files}."),
+        JournalState::HasGap => {
+            format!("Its journal has {files}, but it was trimmed or damaged, so there may be more.")
+        }
+        JournalState::Missing => format!(
+            "The journal that it had at {seen} is missing. If that still exists, start the host, and repeat this."
+        ),
+        JournalState::StoppedBefore => format!(
+            "Its journal was not read. It had not run since {seen}. If it ran after the backup, start it, and repeat this."
+        ),
+        JournalState::KeepsNone => "It has version 0.3.0 or earlier, which keeps no journal.".to_owned(),
+    };
+    format!("{}  {state}", host.place)
+}
+
+fn request_line(request: &LostRequest) -> String {
+    let what = match request.action.as_str() {
+        "job.create" | "job.send_file" => "a new job, which never left".to_owned(),
+        "job.reconcile" | "job.correct" => "job settle".to_owned(),
+        "destination.pause" => "partner disable".to_owned(),
+        "destination.enable" => "partner resume".to_owned(),
+        "destination.state_serial" => "partner serial".to_owned(),
+        other => other.replace("destination.", "partner ").replace('.', " ").replace('_', "-"),
+    };
+    let outcome =
+        request.outcome.as_ref().filter(|code| *code != "Done").map(|code| format!(" ({code})")).unwrap_or_default();
+    let reason = request.reason.as_ref().map(|reason| format!(": {reason:?}")).unwrap_or_default();
+    format!("{}  {}: {what}{outcome}, by {}{reason}", request.at, request.about, request.by)
+}

@@ -1,0 +1,125 @@
+//! During a hold, copies to the database the lines of a journal that it has forgotten.
+//!
+//! Each host does this by itself, so whoever recovers needs no access to the hosts' disks.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use uuid::Uuid;
+use waybill_rules::job::status::Role;
+
+use super::journal::{Journal, Line, State};
+use super::journal_entries::journal_requests;
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+
+/// A statement hands in about this much.
+const PAGE_BYTES: usize = 1 << 20;
+
+/// Tells the database of this data directory's journal, and hands it in if a restore needs it. Only a worker begins a journal, and
+/// copies people's requests to it.
+pub async fn present_journal(pool: &Pool) -> Result<(), StoreError> {
+    let is_worker = pool.role() == Role::Worker;
+    let journal = pool.witness().map(|witness| &witness.journal);
+    let Some(journal) = journal.filter(|journal| is_worker || journal.folder().join("state.json").exists()) else {
+        return Ok(());
+    };
+    let (state, end) = journal.with_files(Journal::end).await?;
+    let query = sqlx::query_scalar!(
+        "-- store::present_journal
+         SELECT present_journal($1, $2, $3)",
+        state.id,
+        place(journal),
+        end
+    );
+    if let Some(history) = run!(pool, "present_journal", query.fetch_one)? {
+        let (forgotten, has_gap) = find_forgotten(pool, journal, state).await?;
+        hand_in(pool, journal, state, &forgotten).await?;
+        let query = sqlx::query!(
+            "-- store::finish_handover
+             SELECT FROM finish_handover($1, $2, $3, $4)",
+            state.id,
+            history,
+            end,
+            has_gap
+        );
+        run!(pool, "finish_handover", query.execute)?;
+        if is_worker {
+            tracing::info!(has_gap, "the journal is handed in (waybill database recover)");
+        }
+    }
+    if is_worker { journal_requests(pool, state.id).await } else { Ok(()) }
+}
+
+/// Returns the ids of the forgotten lines, and whether the journal lacks a part that may be newer than the backup.
+async fn find_forgotten(
+    pool: &Pool,
+    journal: &Arc<Journal>,
+    state: State,
+) -> Result<(HashSet<Uuid>, bool), StoreError> {
+    let (mut forgotten, mut has_gap, mut is_past_backup) = (HashSet::new(), false, false);
+    for number in 1..=state.last_file {
+        let lines = journal.with_files(move |journal| journal.read(number)).await?;
+        let dated = lines.iter().flatten().filter_map(|line| Some((line.job, line.attempt, line.at?.0)));
+        let (jobs, attempts, times): (Vec<_>, Vec<_>, Vec<_>) = dated.collect();
+        if !jobs.is_empty() {
+            let query = sqlx::query_scalar!(
+                r#"-- store::forgotten_attempts
+                   SELECT forgotten_attempts($1, $2, $3) AS "attempts!""#,
+                &jobs,
+                &attempts,
+                &times
+            );
+            forgotten.extend(run!(pool, "forgotten_attempts", query.fetch_one)?);
+        }
+        for line in lines {
+            match line {
+                None => has_gap = true,
+                Some(Line { part, attempt, .. }) if part == "publish" => {
+                    is_past_backup |= forgotten.contains(&attempt);
+                    has_gap &= is_past_backup;
+                }
+                Some(_) => {}
+            }
+        }
+    }
+    Ok((forgotten, has_gap))
+}
+
+async fn hand_in(
+    pool: &Pool,
+    journal: &Arc<Journal>,
+    state: State,
+    forgotten: &HashSet<Uuid>,
+) -> Result<(), StoreError> {
+    const ACT: &str = "hand_in_lines";
+    for number in 1..=state.last_file {
+        let lines = journal.with_files(move |journal| journal.read(number)).await?;
+        let mut lines: Vec<Line> =
+            lines.into_iter().flatten().filter(|line| forgotten.contains(&line.attempt)).collect();
+        while !lines.is_empty() {
+            let (mut page, mut bytes) = (Vec::new(), 0);
+            while let Some(line) = lines.pop_if(|_| bytes < PAGE_BYTES) {
+                let text = serde_json::to_string(&line).map_err(|error| StoreError::unreadable(ACT, error))?;
+                bytes += text.len();
+                page.push(text);
+            }
+            let query = sqlx::query!(
+                "-- store::hand_in_lines
+                 SELECT FROM hand_in_lines($1, $2)",
+                state.id,
+                &page
+            );
+            run!(pool, ACT, query.execute)?;
+        }
+    }
+    Ok(())
+}
+
+/// The machine and the data directory, by which a person knows the host.
+fn place(journal: &Journal) -> String {
+    let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let folder = std::path::absolute(journal.folder()).unwrap_or_else(|_| journal.folder().to_owned());
+    format!("{}:{}", machine.trim(), folder.parent().unwrap_or(&folder).display())
+}

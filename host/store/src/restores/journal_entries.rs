@@ -1,0 +1,90 @@
+//! Writes to the journal what the database composes: a file's rows, its publish, its outcome, and people's requests.
+//!
+//! A pool without a witness has no journal, and then nothing is written.
+
+use serde_json::value::RawValue;
+use sqlx::types::Json;
+use uuid::Uuid;
+
+use super::journal::Line;
+use super::witness::CommittedFence;
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+
+/// Writes the digests of the rows in a job's file. Call it before the publish fence, so that the publish follows that at once.
+pub async fn journal_rows(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<(), StoreError> {
+    let Some(witness) = pool.witness() else { return Ok(()) };
+    let parts = sqlx::query!(
+        r#"-- store::journal_row_parts
+           SELECT part AS "name!", batch, chunk FROM journal_row_parts($1)"#,
+        job
+    );
+    for part in run!(pool, "journal_row_parts", parts.fetch_all)? {
+        let query = sqlx::query_scalar!(
+            r#"-- store::journal_rows
+               SELECT journal_rows($1, $2, $3) AS "rows!""#,
+            job,
+            part.batch,
+            part.chunk
+        );
+        let rows = run!(pool, "journal_rows", query.fetch_one)?;
+        witness.journal.append(&[line(job, attempt, &part.name, rows)?]).await?;
+    }
+    Ok(())
+}
+
+/// Nothing may be published unless this succeeds.
+pub(crate) async fn journal_publish(
+    pool: &Pool,
+    fence: &CommittedFence,
+    entry: Option<String>,
+) -> Result<(), StoreError> {
+    let Some((witness, entry)) = pool.witness().zip(entry) else { return Ok(()) };
+    witness
+        .journal
+        .append(&[Line { at: Some(fence.at.into()), ..line(fence.job, fence.attempt, "publish", entry)? }])
+        .await?;
+    witness.remember(fence);
+    Ok(())
+}
+
+pub(crate) async fn journal_outcome(pool: &Pool, job: Uuid, attempt: Uuid, outcome: String) {
+    let Some(witness) = pool.witness() else { return };
+    if let Err(error) = async { witness.journal.append(&[line(job, attempt, "outcome", outcome)?]).await }.await {
+        tracing::warn!(%job, ?error, "the journal lacks this outcome, so a restore would make it unknown");
+    }
+}
+
+/// Copies the witness to the journal, before a host publishes. If it was left by a host without a journal, a recovery can tell.
+pub async fn journal_witness(pool: &Pool) -> Result<(), StoreError> {
+    let Some(witness) = pool.witness() else { return Ok(()) };
+    let Some(CommittedFence { job, attempt, at }) = witness.read() else { return Ok(()) };
+    witness
+        .journal
+        .append(&[Line { job, attempt, part: "witness".to_owned(), at: Some(at.into()), content: None }])
+        .await
+}
+
+pub(super) async fn journal_requests(pool: &Pool, journal: Uuid) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        r#"-- store::journal_requests
+           SELECT last_id, requests AS "lines!: Json<Vec<Line>>" FROM journal_requests($1)"#,
+        journal
+    );
+    let next = run!(pool, "journal_requests", query.fetch_one)?;
+    let Some((witness, last)) = pool.witness().zip(next.last_id) else { return Ok(()) };
+    witness.journal.append(&next.lines).await?;
+    let query = sqlx::query!(
+        "-- store::note_copied_requests
+         SELECT FROM note_copied_requests($1, $2)",
+        journal,
+        last
+    );
+    run!(pool, "note_copied_requests", query.execute).map(drop)
+}
+
+fn line(job: Uuid, attempt: Uuid, part: &str, content: String) -> Result<Line, StoreError> {
+    let content = RawValue::from_string(content).map_err(|error| StoreError::unreadable("journal", error))?;
+    Ok(Line { job, attempt, part: part.to_owned(), at: None, content: Some(content) })
+}

@@ -1,0 +1,177 @@
+//! Puts the deliveries of the hosts' journals on record again. A plan is the same transaction, rolled back.
+
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use sqlx::Executor as _;
+use sqlx::types::Json;
+use time::{Date, OffsetDateTime};
+use uuid::Uuid;
+
+use super::hold::{self, Hold};
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+use crate::database::timestamp::Timestamp;
+
+/// What the journals and the partners' folders show about the time that a restore has lost.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct RestoreEvidence {
+    /// The restored database knows of no later publish.
+    pub known_until: Timestamp,
+    pub hosts: Vec<HostJournal>,
+    pub deliveries: Vec<ForgottenDelivery>,
+    /// Publishes that are known to have happened, and that no journal has.
+    pub unjournaled: Vec<String>,
+    /// New files in the partners' folders that have names like ours, and that no journal has.
+    pub unknown_files: Vec<String>,
+    /// Requests of the lost time. None of them is repeated.
+    pub lost_requests: Vec<LostRequest>,
+    /// The destinations that are disabled, because a lost request was to keep something from leaving.
+    pub disabled: Vec<String>,
+    /// How many periods of schedules have no job afterwards.
+    pub open_periods: u64,
+    /// False if a journal is missing. A person must then state the rest.
+    pub ends_hold: bool,
+    /// The destinations whose jobs go on once the partner's answers are read, if each answer fits a delivery.
+    pub awaits_answers: Vec<Uuid>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct HostJournal {
+    /// The host's machine and data directory.
+    pub place: String,
+    pub state: JournalState,
+    pub seen_at: Timestamp,
+    /// How many forgotten publishes it has.
+    pub publishes: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum JournalState {
+    Read,
+    HasGap,
+    Missing,
+    StoppedBefore,
+    KeepsNone,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct ForgottenDelivery {
+    pub job: Uuid,
+    pub tenant: Uuid,
+    pub destination_name: String,
+    pub delivery_key: String,
+    pub file: String,
+    pub serial: Option<i64>,
+    pub rows: Option<u64>,
+    pub published_at: Timestamp,
+    /// The state in which its job returns to the record.
+    pub status: Option<String>,
+    /// Why it cannot return.
+    pub obstacle: Option<String>,
+    /// The partner's folder has a file of this name.
+    pub is_in_folder: bool,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct LostRequest {
+    pub at: Timestamp,
+    pub by: String,
+    /// As in the audit.
+    pub action: String,
+    pub about: String,
+    pub outcome: Option<String>,
+    pub reason: Option<String>,
+}
+
+/// A file in a partner's folder.
+#[derive(Debug, Serialize)]
+pub struct ListedFile {
+    pub destination: Uuid,
+    pub name: String,
+    /// Seconds since 1970, by the partner's clock.
+    pub modified: Option<u64>,
+}
+
+pub struct RecoveryRequest {
+    /// The code of the plan that the person has seen. Nothing is written unless the plan is still that one.
+    pub confirm: Option<String>,
+    /// A host has delivered since the backup whose journal was not read.
+    pub host_missing: bool,
+    /// The unknown files in the partners' folders are not ours.
+    pub anyway: bool,
+    pub by: String,
+    pub reason: String,
+}
+
+impl RestoreEvidence {
+    /// A code that changes with whatever a person confirms.
+    pub fn code(&self) -> String {
+        let hosts: Vec<_> = self.hosts.iter().map(|host| (&host.place, host.state)).collect();
+        let deliveries: Vec<_> = self.deliveries.iter().map(|one| (&one.delivery_key, &one.status)).collect();
+        let confirmed = serde_json::json!([hosts, deliveries, self.unknown_files, self.lost_requests, self.ends_hold]);
+        data_encoding::HEXLOWER.encode(&Sha256::digest(confirmed.to_string())).chars().take(8).collect()
+    }
+}
+
+/// Returns the evidence, and what is held after the recovery. `None` if nothing was held before.
+pub async fn recover(
+    pool: &Pool,
+    request: &RecoveryRequest,
+    files: &[ListedFile],
+) -> Result<Option<(RestoreEvidence, Hold)>, StoreError> {
+    const ACT: &str = "recover_from_journals";
+    let sort = |error| StoreError::sort(ACT, error);
+    let mut connection = pool.acquire(ACT).await?;
+    connection.wait_up_to(Duration::from_hours(1));
+    connection.begin().await.map_err(sort)?;
+    connection.execute("SET LOCAL statement_timeout = '1h'").await.map_err(sort)?;
+    let query = sqlx::query_scalar!(
+        r#"-- store::recover_from_journals
+           SELECT recover_from_journals($1, $2, $3, $4, $5) AS "evidence: Json<RestoreEvidence>""#,
+        Json(files) as _,
+        !request.host_missing,
+        request.anyway,
+        request.by,
+        request.reason
+    );
+    let Some(Json(evidence)) = query.fetch_one(&mut *connection).await.map_err(sort)? else { return Ok(None) };
+    let after = hold::read(&mut connection).await.map_err(sort)?;
+    if request.confirm == Some(evidence.code()) { connection.commit().await } else { connection.rollback().await }
+        .map_err(sort)?;
+    Ok(Some((evidence, after)))
+}
+
+/// A delivery that has arrived according to a journal, and that is not on record again.
+pub struct JournaledArrival {
+    pub tenant: Uuid,
+    pub destination: Uuid,
+    pub key: String,
+    pub file: String,
+    /// Only if it is from the period of the day that was asked about.
+    pub serial: Option<i64>,
+    /// How often the counter had started again since the backup.
+    pub later_rounds: Option<i32>,
+    pub schedule: Option<String>,
+    pub run: Option<OffsetDateTime>,
+}
+
+/// The newest comes first.
+pub async fn journaled_arrivals(pool: &Pool, day: Option<Date>) -> Result<Vec<JournaledArrival>, StoreError> {
+    let query = sqlx::query_as!(
+        JournaledArrival,
+        r#"-- store::journaled_arrivals
+           SELECT tenant AS "tenant!", destination AS "destination!", key AS "key!", file AS "file!",
+                  CASE WHEN $1::date IS NULL OR day = ANY (serial_period(rules, $1)) THEN serial END AS serial,
+                  one.round - counter.round AS later_rounds, schedule, run
+           FROM journaled_deliveries() WITH ORDINALITY AS one JOIN destinations ON id = destination
+           LEFT JOIN serial_numbers AS counter ON destination_id = destination
+           WHERE has_arrived AND NOT is_returned ORDER BY ordinality DESC"#,
+        day
+    );
+    run!(pool, "journaled_arrivals", query.fetch_all)
+}

@@ -1,0 +1,134 @@
+//! After a restore, the hosts' journals put the forgotten deliveries on record again.
+
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::sftp_server::{Action, When};
+use waybill_tests::{CommandOutput, Process, SftpPartner};
+
+use crate::answers::{BY_FILE, answer, read_answers};
+use crate::rows::{add, dump_while_stopped, ids, payments};
+
+const RULES: &str = "serial = { first = 1 }\n[[destination.schedule]]\nname = 'yearly'\ncron = '0 0 1 1 *'";
+
+/// A partner with rows, numbers, a schedule and answers. Its files are called `NUMBER.csv`.
+async fn bank() -> anyhow::Result<SftpPartner> {
+    let acme = payments(&[KEEPS], "once", RULES).await?;
+    acme.edit("partners/acme/partner.toml", "final = \"{key}.csv\"", "final = \"*.csv\"");
+    acme.edit("partners/acme/partner.toml", "{key}.csv", "{serial}.csv");
+    acme.edit("partners/acme/destinations.toml", "row_key =", "amount = 'amount'\nrow_key =");
+    read_answers(&acme, "builtin = 'csv'\nname = 'out/*'\nunnamed_rows = 'accepted'", BY_FILE).map(|()| acme)
+}
+
+/// Adds a row, and runs the schedule. Its runs are at least a second apart.
+async fn run_with(acme: &SftpPartner, row: u32) -> anyhow::Result<()> {
+    add(acme, row);
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    acme.ok("waybill partner run acme --wait");
+    Ok(())
+}
+
+async fn restore(acme: &SftpPartner) -> anyhow::Result<Process> {
+    acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql; waybill database restored --reason backup");
+    acme.serve(&["acme"]).await
+}
+
+/// Shows the plan, and runs the command with which that ends.
+fn recover(acme: &SftpPartner) -> CommandOutput {
+    let plan = acme.run("waybill database recover").says(4, &["Nothing was changed"]);
+    acme.run(plan.stdout.rsplit("this plan: ").next().unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn three_commands_bring_back_files_rows_numbers_runs_and_refusals_that_the_partner_has_taken()
+-> anyhow::Result<()> {
+    let acme = bank().await?;
+    let host = acme.host().await?;
+    run_with(&acme, 3).await?;
+    let host = dump_while_stopped(&acme, host).await?;
+    run_with(&acme, 4).await?;
+    add(&acme, 5);
+    run_with(&acme, 6).await?;
+    answer(&acme, "three", "file,row,result,reason\n3.csv,5,refused,closed account\n").await?;
+    host.stop();
+    assert!(["/1.csv", "/2.csv", "/3.csv"].iter().all(|name| acme.server.collect(name)));
+
+    let _host = restore(&acme).await?;
+    acme.run("waybill database recover --confirm 00000000").says(4, &["PlanChanged"]);
+    assert_eq!(acme.count("export_jobs"), 1);
+    recover(&acme).says(0, &["2.csv", "3.csv", "2 forgotten files", "has ended the hold"]).omits(&["need a person"]);
+
+    run_with(&acme, 7).await?;
+    assert_eq!(ids(&acme, "4"), [7]);
+    acme.run("waybill row find 5").says(0, &["3.csv", "closed account"]);
+    let key =
+        acme.ok("psql $DB -Atc \"SELECT delivery_key FROM export_jobs WHERE expected_file_name = '3.csv'\"").stdout;
+    acme.ok(&format!("waybill job retry {} --reason mended", key.trim()));
+    run_with(&acme, 8).await?;
+    assert_eq!(ids(&acme, "5"), [5, 8]);
+    assert_eq!((acme.count("row_amounts"), acme.count("open_periods")), (9, 0));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_host_that_the_backup_does_not_know_shows_in_the_evidence_and_false_statements_are_refused()
+-> anyhow::Result<()> {
+    let acme = bank().await?;
+    let host = acme.host().await?;
+    run_with(&acme, 0).await?;
+    host.stop();
+    acme.ok("pg_dump --clean --exclude-schema source $DB >dump.sql");
+    let other = acme.start("WAYBILL_DATA=other exec waybill serve")?;
+    other.logs("the bundle is served").await?;
+    run_with(&acme, 3).await?;
+    other.stop();
+    let host = acme.serve(&["acme"]).await?;
+    run_with(&acme, 4).await?;
+    host.stop();
+
+    let host = restore(&acme).await?;
+    acme.run("waybill database recover --dry-run").says(0, &["2.csv at acme", "by the host", "does not end the hold"]);
+    acme.ok("waybill database accept --all --lost some");
+    acme.run("waybill partner serial acme --last 2 --reason guess").says(4, &["3.csv was delivered", "the number 3"]);
+    acme.run("waybill partner resume acme --schedule yearly --last-run 2020-01-01T00:00:00Z --reason guess")
+        .says(4, &["3.csv was delivered"]);
+    acme.run("waybill partner resume acme --rows-complete --reason guess").says(4, &["the record lacks their rows"]);
+    host.stop();
+
+    // The journal that comes late is read from its disk, without its host.
+    let _host = restore(&acme).await?;
+    recover(&acme).says(4, &["still held"]);
+    acme.ok("WAYBILL_DATA=other waybill database recover --dry-run");
+    recover(&acme).says(0, &["2 forgotten files"]);
+    run_with(&acme, 5).await?;
+    assert_eq!(ids(&acme, "4"), [5]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_interrupted_publish_returns_as_unknown_and_a_lost_cancellation_disables_its_destination()
+-> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.host().await?.stop();
+    let later = "--destination acme --not-before 2099-01-01T00:00:00Z";
+    acme.create("queued");
+    acme.ok(&format!("waybill job create --key withdrawn {later}; pg_dump --clean $DB >dump.sql"));
+    let mut host = acme.serve(&["acme"]).await?;
+    acme.completes(1).await?;
+    acme.ok(&format!("waybill job create --key unsent {later}; waybill job cancel withdrawn --reason 'paid by hand'"));
+    acme.until("cat data/journal-*/*.jsonl", "paid by hand").await?;
+    let reply = acme.server.hold(When::After, Action::Link);
+    acme.create("interrupted");
+    reply.reached().await?;
+    host.end_with(rustix::process::Signal::KILL);
+    reply.open();
+
+    let _host = restore(&acme).await?;
+    let repeated = acme.create("interrupted");
+    acme.run("waybill database accept --all --lost nothing").says(4, &["queued.csv was delivered"]);
+    recover(&acme)
+        .says(0, &["1 unknown outcome", "unsent at acme: a new job", "withdrawn at acme: job cancel", "are disabled"]);
+    assert_eq!(acme.count("destinations WHERE enabled"), 0);
+    acme.ok("waybill job cancel withdrawn --reason again; waybill partner resume acme --reason repeated");
+    acme.becomes(&repeated, "Completed").await?;
+    assert_eq!(["queued", "interrupted"].map(|key| acme.publishes(key)), [1, 1]);
+    Ok(())
+}

@@ -1,0 +1,105 @@
+-- During a hold, each host hands in the lines of its journal that the database has forgotten. They count as evidence from then on.
+
+CREATE FUNCTION last_acceptance() RETURNS timestamptz LANGUAGE sql STABLE
+    RETURN (SELECT coalesce(max(recorded_at), '-infinity') FROM accepted_losses WHERE job_id IS NULL);
+COMMENT ON FUNCTION last_acceptance IS 'A person has spoken of whatever was lost before this time.';
+
+CREATE FUNCTION present_journal(journal uuid, its_place text, its_end text) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM journals WHERE id = journal AND seen_at > clock_timestamp() - interval '10 seconds') THEN
+        INSERT INTO journals (id, place, seen_at, audit_copied_to) SELECT journal, its_place, clock_timestamp(), coalesce(max(id), 0) FROM audit
+        ON CONFLICT (id) DO UPDATE SET seen_at = excluded.seen_at;
+    END IF;
+    IF installation_is_held() THEN
+        RETURN (SELECT here::text FROM journals, database_history() AS here
+                WHERE id = journal AND (handed_in_under, handed_in_up_to) IS DISTINCT FROM (here::text, its_end));
+    END IF;
+    DELETE FROM journal_lines WHERE handed_in_at < clock_timestamp() - interval '30 days';
+    PERFORM confirm_answered_records();
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION present_journal IS 'Notes that a journal exists. If the journal must be handed in, it returns the database_history for which that is done.';
+REVOKE ALL ON FUNCTION present_journal FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION present_journal TO waybill_corrector, waybill_worker;
+
+CREATE FUNCTION forgotten_attempts(jobs uuid[], attempts uuid[], fences timestamptz[]) RETURNS uuid[]
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT ARRAY(
+        SELECT attempt FROM unnest(jobs, attempts, fences) AS one (job, attempt, fenced)
+        WHERE fenced > (SELECT last_acceptance())
+          AND NOT EXISTS (SELECT FROM audit WHERE recorded_at = fenced AND origin IS NOT NULL AND request_line_id(id, recorded_at) = attempt OFFSET 0)
+          AND (EXISTS (SELECT FROM journal_lines WHERE attempt_id = attempt)
+               OR (SELECT attempt_id = attempt AND publish_intended_at IS NOT NULL AND status <> 'Delivering' FROM export_jobs WHERE id = job) IS NOT TRUE))
+$$;
+COMMENT ON FUNCTION forgotten_attempts IS 'Those of these publishes of which the backup lacks the fence or the outcome, and those of these requests that it lacks.';
+REVOKE ALL ON FUNCTION forgotten_attempts FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION forgotten_attempts TO waybill_corrector, waybill_worker;
+
+CREATE FUNCTION hand_in_lines(journal uuid, lines text[]) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    line record;
+BEGIN
+    FOR line IN
+        SELECT one.* FROM unnest(lines) AS written, jsonb_to_record(written::jsonb) AS one (job uuid, attempt uuid, part text, at timestamptz, content jsonb)
+        WHERE installation_is_held()
+    LOOP
+        IF line.part = 'witness' THEN
+            PERFORM present_witness(line.job, line.attempt, line.at);
+        ELSE
+            INSERT INTO journal_lines (attempt_id, part, job_id, journal_id, fenced_at, content)
+            VALUES (line.attempt, line.part, line.job, journal, CASE line.part WHEN 'publish' THEN line.at END, line.content) ON CONFLICT DO NOTHING;
+        END IF;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION hand_in_lines IS 'Stores lines of a journal during a hold.';
+REVOKE ALL ON FUNCTION hand_in_lines FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION hand_in_lines TO waybill_corrector, waybill_worker;
+
+CREATE FUNCTION finish_handover(journal uuid, history text, its_end text, gap boolean) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    UPDATE journals SET handed_in_under = history, handed_in_up_to = its_end, has_gap = gap WHERE id = journal
+$$;
+COMMENT ON FUNCTION finish_handover IS 'Records that a journal was read to its end.';
+REVOKE ALL ON FUNCTION finish_handover FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION finish_handover TO waybill_corrector, waybill_worker;
+
+CREATE FUNCTION journaled_deliveries()
+RETURNS TABLE (attempt uuid, tenant uuid, destination uuid, key text, file text, has_arrived boolean, is_returned boolean,
+               round integer, serial bigint, day date, schedule text, run timestamptz)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT line.attempt_id, (first #>> '{job,tenant_id}')::uuid, (first #>> '{job,destination_id}')::uuid,
+           content #>> '{own,job,delivery_key}', content #>> '{own,job,expected_file_name}',
+           EXISTS (SELECT FROM journal_lines WHERE attempt_id = line.attempt_id AND part = 'outcome' AND content ->> 'status' = 'Completed'),
+           line.is_returned, (first #>> '{turn,round}')::integer, (first #>> '{turn,serial}')::bigint, (first #>> '{turn,day}')::date,
+           first #>> '{schedule,name}', (first #>> '{job,occurrence}')::timestamptz
+    FROM journal_lines AS line, coalesce(content #> '{relatives,0}', content -> 'own') AS first
+    -- A statement that follows an acceptance is still about the time before it.
+    WHERE part = 'publish' AND fenced_at > coalesce((
+        SELECT recorded_at FROM accepted_losses, database_history() AS here
+        WHERE job_id IS NULL AND (accepted_losses.system, accepted_losses.timeline) <> (here.system, here.timeline) ORDER BY id DESC LIMIT 1), '-infinity')
+    ORDER BY fenced_at
+$$;
+COMMENT ON FUNCTION journaled_deliveries IS 'What the journals say was published in the time that the latest restore has lost. People''s statements are compared with it.';
+REVOKE ALL ON FUNCTION journaled_deliveries FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION journaled_deliveries TO waybill_api, waybill_corrector;
+
+CREATE FUNCTION journaled_without_rows(known row_records) RETURNS SETOF text LANGUAGE sql STABLE AS $$
+    SELECT key FROM journaled_deliveries() JOIN journal_lines AS line ON attempt_id = attempt AND part = 'publish',
+         jsonb_array_elements(content -> 'batches') AS written
+    WHERE has_arrived AND (written #>> '{record,secret}')::bytea = known.secret AND NOT line.is_returned
+      -- A person may leave out the rows that the partner has refused, so one row on record is enough.
+      AND (SELECT NOT bool_or(EXISTS (SELECT FROM row_entries WHERE key = one.key AND is_current))
+           FROM journal_lines AS rows, journaled_rows(rows.content) AS one WHERE rows.attempt_id = attempt AND written -> 'parts' ? rows.part)
+$$;
+COMMENT ON FUNCTION journaled_without_rows IS 'The keys of deliveries that have arrived according to a journal, and of whose rows this record has none.';
+REVOKE ALL ON FUNCTION journaled_without_rows FROM PUBLIC;
+
+CREATE FUNCTION answers_about_forgotten_files(destination uuid) RETURNS SETOF text LANGUAGE sql STABLE AS $$
+    SELECT name FROM answers
+    WHERE destination_id = destination AND needs_person AND listed_at > last_acceptance()
+      AND EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id AND why_untied = 'fits_none')
+$$;
+COMMENT ON FUNCTION answers_about_forgotten_files IS 'The answers that were fetched since the latest restore, and fit no delivery.';
+REVOKE ALL ON FUNCTION answers_about_forgotten_files FROM PUBLIC;
