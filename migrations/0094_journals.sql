@@ -51,6 +51,7 @@ COMMENT ON COLUMN recovered_losses.loss_id IS 'The acceptance.';
 COMMENT ON COLUMN recovered_losses.awaits_answers IS 'The destinations whose records of rows go on once their answers are read, if each answer fits a delivery.';
 COMMENT ON COLUMN recovered_losses.is_in_doubt IS 'Some record of rows has needed a person all the same.';
 
+CREATE INDEX ix_idempotency_keys_job ON idempotency_keys ((answer ->> 'job'));
 CREATE INDEX ix_row_batches_skips ON row_batches (record_id, built_at) WHERE kind = 'skip';
 
 INSERT INTO migration_compatibility (version, oldest_schema) VALUES (94, 83);

@@ -45,6 +45,31 @@ COMMENT ON FUNCTION was_lost_since IS 'True if a restore or a failover may have 
 REVOKE ALL ON FUNCTION was_lost_since FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION was_lost_since TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
 
+CREATE OR REPLACE FUNCTION settle_answer(of_answer uuid) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    UPDATE public.answers
+    SET needs_person = dismissed_at IS NULL AND (outcome = 'unreadable' OR EXISTS (SELECT FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NULL))
+    WHERE id = of_answer;
+    -- The hosts copy this entry to their journals, so that no restore loses a refusal in silence.
+    INSERT INTO public.audit (tenant_id, actor, action, target, detail)
+    SELECT tenant_id, session_user, 'refusing_answer', id::text, jsonb_build_object(
+               'id', id, 'tenant_id', tenant_id, 'destination_id', destination_id, 'name', name, 'listed_bytes', listed_bytes,
+               'listed_modified', listed_modified, 'listed_at', listed_at, 'about', refused.keys)
+    FROM public.answers, LATERAL (
+        SELECT left(string_agg(DISTINCT job.delivery_key, ', '), 200) AS keys FROM public.answer_parts JOIN public.export_jobs AS job ON job.id = job_id
+        WHERE answer_id = of_answer AND (refusals > 0 OR counted_refused > 0 OR file_result IN ('refused', 'partly_accepted'))) AS refused
+    WHERE id = of_answer AND (needs_person OR refused.keys IS NOT NULL);
+    -- No build may take a row while its release is withdrawn. A release takes this lock first, too.
+    PERFORM FROM public.row_records
+    WHERE destination_id = (SELECT destination_id FROM public.answers WHERE id = of_answer)
+      AND EXISTS (SELECT FROM public.answer_parts AS part JOIN public.job_answers USING (job_id) WHERE part.answer_id = of_answer AND refused_rows > 0)
+    ORDER BY id FOR NO KEY UPDATE;
+    PERFORM public.judge_answers(job_id)
+    FROM (SELECT DISTINCT job_id FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NOT NULL ORDER BY job_id) AS tied;
+END $$;
+COMMENT ON FUNCTION settle_answer IS 'Lets an answer count for the jobs that it is tied to, and notes whether it needs a person.';
+REVOKE ALL ON FUNCTION settle_answer FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION set_environment(wanted text, OUT environment text, OUT disabled integer)
 LANGUAGE plpgsql SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -239,6 +264,15 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION announce_job IS 'Announces the new state of a job.';
 
+CREATE OR REPLACE FUNCTION disabled_by_recovery(destination uuid) RETURNS text
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT CASE WHEN detail ? 'needs_person' THEN detail ->> 'reason' END FROM audit
+    WHERE target = destination::text AND action IN ('disable_destination', 'retire_destination') ORDER BY id DESC LIMIT 1
+$$;
+COMMENT ON FUNCTION disabled_by_recovery IS 'Why a recovery has disabled a destination, until a person disables or retires it too.';
+REVOKE ALL ON FUNCTION disabled_by_recovery FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION disabled_by_recovery TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+
 CREATE OR REPLACE FUNCTION row_findings() RETURNS TABLE (kind text, destination uuid, subject text, why text, is_concern boolean)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp ROWS 10 AS $$
 BEGIN
@@ -413,6 +447,8 @@ BEGIN
         'job', job,
         'delivery', delivery,
         'events', ARRAY(SELECT one FROM export_attempt_events AS one WHERE job_id = job.id AND attempt_id = job.attempt_id ORDER BY id),
+        'requests', ARRAY(SELECT one FROM idempotency_keys AS one
+                          WHERE answer ->> 'job' = job.id::text AND operation IN ('create', 'job.resend', 'destination.run_now')),
         'name', (SELECT one FROM final_name_uses AS one WHERE job_id = job.id),
         'turn', (SELECT one FROM turns AS one WHERE original_job_id = job.id),
         'content', (SELECT one FROM content_digests AS one WHERE job_id = job.id),
@@ -516,7 +552,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     SELECT ARRAY(
         SELECT attempt FROM unnest(jobs, attempts, fences) AS one (job, attempt, fenced)
         WHERE fenced > (SELECT last_acceptance())
-          AND NOT EXISTS (SELECT FROM audit WHERE recorded_at = fenced AND origin IS NOT NULL AND request_line_id(id, recorded_at) = attempt OFFSET 0)
+          -- A request_line_id begins with the id of its entry.
+          AND NOT EXISTS (SELECT FROM audit WHERE id = ('x' || encode(uuid_send(attempt), 'hex'))::bit(64)::bigint AND recorded_at = fenced OFFSET 0)
           AND (EXISTS (SELECT FROM journal_lines WHERE attempt_id = attempt)
                OR (SELECT attempt_id = attempt AND publish_intended_at IS NOT NULL AND status <> 'Delivering' FROM export_jobs WHERE id = job) IS NOT TRUE))
 $$;
@@ -555,13 +592,12 @@ GRANT EXECUTE ON FUNCTION finish_handover TO waybill_corrector, waybill_worker;
 
 CREATE OR REPLACE FUNCTION journaled_deliveries()
 RETURNS TABLE (attempt uuid, tenant uuid, destination uuid, key text, file text, has_arrived boolean, is_returned boolean,
-               round integer, serial bigint, day date, schedule text, run timestamptz)
+               lacks_rows boolean, serial bigint)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT line.attempt_id, (first #>> '{job,tenant_id}')::uuid, (first #>> '{job,destination_id}')::uuid,
            content #>> '{own,job,delivery_key}', content #>> '{own,job,expected_file_name}',
            EXISTS (SELECT FROM journal_lines WHERE attempt_id = line.attempt_id AND part = 'outcome' AND content ->> 'status' = 'Completed'),
-           line.is_returned, (first #>> '{turn,round}')::integer, (first #>> '{turn,serial}')::bigint, (first #>> '{turn,day}')::date,
-           first #>> '{schedule,name}', (first #>> '{job,occurrence}')::timestamptz
+           line.is_returned, line.lacks_rows, (first #>> '{turn,serial}')::bigint
     FROM journal_lines AS line, coalesce(content #> '{relatives,0}', content -> 'own') AS first
     -- A statement that follows an acceptance is still about the time before it.
     WHERE part = 'publish' AND fenced_at > coalesce((
@@ -571,22 +607,11 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 COMMENT ON FUNCTION journaled_deliveries IS 'What the journals say was published in the time that the latest restore has lost. People''s statements are compared with it.';
 REVOKE ALL ON FUNCTION journaled_deliveries FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION journaled_deliveries TO waybill_api, waybill_corrector;
-
-CREATE OR REPLACE FUNCTION journaled_without_rows(known row_records) RETURNS SETOF text LANGUAGE sql STABLE AS $$
-    SELECT key FROM journaled_deliveries() JOIN journal_lines AS line ON attempt_id = attempt AND part = 'publish',
-         jsonb_array_elements(content -> 'batches') AS written
-    WHERE has_arrived AND (written #>> '{record,secret}')::bytea = known.secret AND NOT line.is_returned
-      -- A person may leave out the rows that the partner has refused, so one row on record is enough.
-      AND (SELECT NOT bool_or(EXISTS (SELECT FROM row_entries WHERE key = one.key AND is_current))
-           FROM journal_lines AS rows, journaled_rows(rows.content) AS one WHERE rows.attempt_id = attempt AND written -> 'parts' ? rows.part)
-$$;
-COMMENT ON FUNCTION journaled_without_rows IS 'The keys of deliveries that have arrived according to a journal, and of whose rows this record has none.';
-REVOKE ALL ON FUNCTION journaled_without_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION journaled_deliveries TO waybill_corrector;
 
 CREATE OR REPLACE FUNCTION answers_about_forgotten_files(destination uuid) RETURNS SETOF text LANGUAGE sql STABLE AS $$
     SELECT name FROM answers
-    WHERE destination_id = destination AND needs_person AND listed_at > last_acceptance()
+    WHERE destination_id = destination AND needs_person AND read_at > last_acceptance()
       AND EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id AND why_untied = 'fits_none')
 $$;
 COMMENT ON FUNCTION answers_about_forgotten_files IS 'The answers that were fetched since the latest restore, and fit no delivery.';
@@ -600,9 +625,11 @@ CREATE OR REPLACE FUNCTION journal_requests(journal uuid, OUT last_id bigint, OU
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT max(entry.id), coalesce(jsonb_agg(jsonb_build_object(
                'job', coalesce(job.id, line), 'attempt', line, 'part', 'request', 'at', recorded_at,
-               'content', jsonb_build_object('entry', entry, 'destination', destination.id, 'key', job.delivery_key)) ORDER BY entry.id)
-           FILTER (WHERE origin IS NOT NULL AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore') AND CASE
-               WHEN action IN ('job.create', 'job.send_file') THEN job.id IS NOT NULL AND job.publish_intended_at IS NULL
+               'content', jsonb_build_object('entry', entry, 'destination', destination.id, 'key', job.delivery_key,
+                                             'run', CASE WHEN job.occurrence IS NOT NULL AND action IN ('job.cancel', 'job.give_up', 'job.dismiss')
+                                                         THEN journal_job(job) - 'turn' - 'kept' - 'uploads' - 'name' END)) ORDER BY entry.id)
+           FILTER (WHERE action = 'refusing_answer' OR origin IS NOT NULL AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore') AND CASE
+               WHEN action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now') THEN job.id IS NOT NULL AND job.publish_intended_at IS NULL
                WHEN action = 'job.cancel' THEN coalesce(job.cancellation_request_id, job.stop_request_id) IS NOT NULL
                WHEN action = 'job.edit' THEN job.version > 1
                WHEN action IN ('row.skip', 'row.decide') THEN outcome IS NULL OR EXISTS (
@@ -615,9 +642,12 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     FROM (SELECT * FROM audit WHERE id > (SELECT audit_copied_to FROM journals WHERE id = journal) ORDER BY id LIMIT 5000) AS entry
     CROSS JOIN request_line_id(entry.id, recorded_at) AS line
     CROSS JOIN CAST(CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target END AS uuid) AS subject
-    LEFT JOIN export_jobs AS job ON job.id = subject
     LEFT JOIN LATERAL (SELECT id, enabled FROM destinations AS one
-                       WHERE id = coalesce(job.destination_id, subject) OR (tenant_id, one.name) = (entry.tenant_id, target) LIMIT 1) AS destination ON true
+                       WHERE id = coalesce((SELECT destination_id FROM export_jobs WHERE id = subject), subject)
+                          OR (tenant_id, one.name) = (entry.tenant_id, target) LIMIT 1) AS destination ON true
+    -- These two entries do not name the job that they have created.
+    LEFT JOIN export_jobs AS job ON job.id = CASE WHEN action IN ('job.resend', 'destination.run_now') THEN (
+        SELECT id FROM export_jobs WHERE destination_id = destination.id AND created_at >= recorded_at AND created_by = actor ORDER BY created_at LIMIT 1) ELSE subject END
     -- By then the entries before it have committed, and most requests have ended.
     WHERE recorded_at < statement_timestamp() - interval '1 second'
 $$;
@@ -636,21 +666,27 @@ GRANT EXECUTE ON FUNCTION note_copied_requests TO waybill_worker;
 CREATE OR REPLACE FUNCTION lost_requests() RETURNS TABLE (line uuid, entry audit, destination uuid, key text, holds_back boolean, is_returned boolean)
 LANGUAGE sql STABLE AS $$
     WITH lost AS (
-        SELECT line.attempt_id, job_id, is_returned, entry, action, (content ->> 'destination')::uuid AS destination, content ->> 'key' AS key, job.status
+        SELECT line.attempt_id, job_id, is_returned, entry, action, (content ->> 'destination')::uuid AS destination, content ->> 'key' AS key, job.status,
+               content ->> 'run' IS NOT NULL AS is_scheduled
         FROM journal_lines AS line CROSS JOIN jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
         LEFT JOIN export_jobs AS job ON job.id = job_id
-        WHERE part = 'request' AND recorded_at > last_acceptance())
+        WHERE part = 'request' AND action <> 'refusing_answer' AND recorded_at > last_acceptance())
     SELECT attempt_id, entry, destination, key,
            action IN ('job.cancel', 'job.edit', 'row.skip', 'row.decide', 'destination.pause', 'destination.retire', 'destination.state_serial')
-           OR (action = 'job.cancel_many' OR action = 'job.give_up' AND status IN ('Queued', 'Running')) IS TRUE
+           OR (action = 'job.cancel_many' OR action = 'job.give_up' AND coalesce(status IN ('Queued', 'Running'), is_scheduled)) IS TRUE
            OR (action IN ('job.give_up', 'job.correct') AND EXISTS (SELECT FROM row_records WHERE destination_id = destination AND send <> 'all')),
            is_returned
     FROM lost AS own
     WHERE CASE
-        WHEN action IN ('job.create', 'job.send_file') THEN
+        WHEN action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now') THEN
             NOT EXISTS (SELECT FROM deliveries WHERE tenant_id = (entry).tenant_id AND delivery_key = key)
             AND job_id NOT IN (SELECT job_id FROM lost WHERE action = 'job.cancel')
-        WHEN action IN ('job.cancel', 'job.edit') THEN status IN ('Queued', 'Running')
+        WHEN action IN ('job.cancel', 'job.edit') THEN coalesce(status IN ('Queued', 'Running'), is_scheduled)
+        WHEN action = 'job.reconcile' THEN status = 'OutcomeUnknown'
+        -- A later file has taken the released rows. To release them again would send them twice.
+        WHEN action = 'row.release' THEN NOT EXISTS (
+            SELECT FROM row_records AS known JOIN row_batches ON record_id = known.id
+            WHERE destination_id = destination AND kind = 'file' AND began_at > (entry).recorded_at)
         WHEN action IN ('destination.pause', 'destination.retire', 'destination.enable') THEN
             (action = 'destination.retire' OR is_returned OR (SELECT enabled = (action = 'destination.pause') FROM destinations WHERE id = destination))
             AND NOT EXISTS (SELECT FROM lost WHERE destination = own.destination AND (entry).recorded_at > (own.entry).recorded_at
@@ -663,6 +699,30 @@ $$;
 COMMENT ON FUNCTION lost_requests IS 'The requests of the lost time that still matter once the deliveries have returned. holds_back: without it, something could leave that should not.';
 REVOKE ALL ON FUNCTION lost_requests FROM PUBLIC;
 
+CREATE OR REPLACE FUNCTION return_ended_runs() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM return_job(run)
+    FROM (SELECT DISTINCT ON (job.occurrence, job.id) run
+          FROM journal_lines, jsonb_extract_path(content, 'run') AS run, jsonb_populate_record(NULL::export_jobs, run -> 'job') AS job
+          WHERE part = 'request' AND job.created_at > last_acceptance() AND job.status IN ('Canceled', 'Stopped', 'Failed', 'Rejected')
+            AND job.publish_intended_at IS NULL AND job.destination_id IN (SELECT id FROM destinations)
+            AND NOT EXISTS (SELECT FROM deliveries WHERE (tenant_id, delivery_key) = (job.tenant_id, job.delivery_key))
+          ORDER BY job.occurrence, job.id) AS ended;
+END $$;
+COMMENT ON FUNCTION return_ended_runs IS 'Puts the scheduled jobs on record that a person has ended in the lost time. Their schedules would otherwise create them again.';
+REVOKE ALL ON FUNCTION return_ended_runs FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION return_refusing_answers() RETURNS void LANGUAGE sql AS $$
+    INSERT INTO answers (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, read_at, outcome, needs_person, problem)
+    SELECT lost.id, lost.tenant_id, destination_id, lost.name, listed_bytes, listed_modified, listed_at, clock_timestamp(), 'unreadable', true,
+           format('a restore has lost this answer, which may have refused rows or a file%s; unless it is fetched again, ask the partner to send it once more',
+                  ' of ' || (content #>> '{entry,detail,about}'))
+    FROM journal_lines, jsonb_populate_record(NULL::answers, content #> '{entry,detail}') AS lost JOIN destinations ON destinations.id = destination_id
+    WHERE part = 'request' AND content #>> '{entry,action}' = 'refusing_answer' ON CONFLICT DO NOTHING
+$$;
+COMMENT ON FUNCTION return_refusing_answers IS 'Lets each lost answer with bad news need a person, until it is fetched again. The partner may have removed it.';
+REVOKE ALL ON FUNCTION return_refusing_answers FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION return_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
     WITH lost AS (SELECT * FROM lost_requests()),
     noted AS (UPDATE journal_lines SET is_returned = true WHERE attempt_id IN (SELECT line FROM lost)),
@@ -671,18 +731,19 @@ CREATE OR REPLACE FUNCTION return_requests(person text) RETURNS jsonb LANGUAGE s
         WHERE enabled AND EXISTS (
             SELECT FROM lost WHERE holds_back AND NOT is_returned AND CASE (entry).action
                 WHEN 'job.cancel_many' THEN coalesce(destination = one.id, (entry).tenant_id = one.tenant_id)
-                    AND EXISTS (SELECT FROM export_jobs WHERE destination_id = one.id AND status IN ('Queued', 'Running'))
+                    AND EXISTS (SELECT FROM export_jobs WHERE destination_id = one.id AND status IN ('Queued', 'Running')
+                                UNION ALL SELECT FROM schedules WHERE destination_id = one.id)
                 ELSE destination = one.id END)
         RETURNING id, tenant_id, name),
     recorded AS (
         INSERT INTO audit (tenant_id, actor, action, target, detail, recorded_at, origin, outcome)
         SELECT (entry).tenant_id, (entry).actor, (entry).action,
-               CASE WHEN (entry).action IN ('job.create', 'job.send_file') THEN key ELSE (entry).target END,
+               CASE WHEN (entry).action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now') THEN key ELSE (entry).target END,
                (entry).detail, (entry).recorded_at, (entry).origin, 'LostInRestore'
         FROM lost WHERE NOT is_returned
         UNION ALL
         SELECT tenant_id, person, 'disable_destination', id::text,
-               '{"reason": "a restore has lost a decision about it; the audit has that with the outcome LostInRestore"}', clock_timestamp(), NULL, NULL
+               '{"reason": "a restore has lost a decision about it; the audit has that with the outcome LostInRestore", "needs_person": true}', clock_timestamp(), NULL, NULL
         FROM disabled)
     SELECT jsonb_build_object(
         'disabled', ARRAY(SELECT name FROM disabled ORDER BY name),
@@ -753,6 +814,7 @@ BEGIN
                 obstacles := obstacles || jsonb_build_object(line.attempt_id, format('it does not fit the other jobs of its delivery (%s)', SQLERRM));
         END;
     END LOOP;
+    PERFORM return_ended_runs(), return_refusing_answers();
     -- The last turn must be that of the last publish, in whichever order the journals came.
     FOR original IN
         SELECT coalesce(member_of, replaces_job_id, id) FROM journal_lines JOIN export_jobs ON id = job_id
@@ -816,7 +878,7 @@ BEGIN
         INSERT INTO accepted_losses (system, timeline, fences_intact, statement, accepted_by, recorded_at)
         VALUES (here.system, here.timeline, true, reason, person, clock_timestamp()) RETURNING id)
     INSERT INTO recovered_losses SELECT id, answered, doubted <> '{}' FROM accepted;
-    DELETE FROM journal_lines;
+    DELETE FROM journal_lines WHERE attempt_id NOT IN (SELECT attempt_id FROM journal_lines WHERE lacks_rows);
     RETURN answered;
 END $$;
 COMMENT ON FUNCTION end_hold_by_journals IS 'Accepts the loss, and lets schedules, counters and records of rows go on. It returns the destinations whose answers are read first.';
@@ -842,13 +904,7 @@ END $$;
 COMMENT ON FUNCTION confirm_answered_records IS 'After a recovery, lets a record of rows go on once the partner''s answers are read, unless one is about a file that no journal had.';
 REVOKE ALL ON FUNCTION confirm_answered_records FROM PUBLIC;
 
-CREATE OR REPLACE FUNCTION recover_from_journals(listings jsonb, has_all_hosts boolean, ignores_files boolean, person text, reason text) RETURNS jsonb
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-DECLARE
-    accepted timestamptz := last_acceptance();
-    backup timestamptz;
-    obstacles jsonb;
-    plan jsonb;
+CREATE OR REPLACE FUNCTION lock_for_recovery() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     -- To wait for one of these locks while holding another could end in a deadlock.
     LOOP
@@ -859,6 +915,33 @@ BEGIN
             PERFORM pg_sleep(0.05);
         END;
     END LOOP;
+END $$;
+COMMENT ON FUNCTION lock_for_recovery IS 'Keeps all other writers away from jobs and rows until the transaction ends.';
+REVOKE ALL ON FUNCTION lock_for_recovery FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION return_journaled() RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    waiting bigint := (SELECT count(*) FROM journaled_deliveries() WHERE NOT is_returned);
+BEGIN
+    IF waiting > 0 THEN
+        PERFORM lock_for_recovery();
+        PERFORM return_deliveries() WHERE installation_is_held();
+    END IF;
+    RETURN greatest(0, waiting - (SELECT count(*) FROM journaled_deliveries() WHERE NOT is_returned));
+END $$;
+COMMENT ON FUNCTION return_journaled IS 'Puts the publishes that were handed in on record, and counts them. Their keys, numbers, runs and rows then bind a person''s statements.';
+REVOKE ALL ON FUNCTION return_journaled FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION return_journaled TO waybill_corrector;
+
+CREATE OR REPLACE FUNCTION recover_from_journals(listings jsonb, has_all_hosts boolean, ignores_files boolean, person text, reason text) RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    accepted timestamptz := last_acceptance();
+    backup timestamptz;
+    obstacles jsonb;
+    plan jsonb;
+BEGIN
+    PERFORM lock_for_recovery();
     IF NOT installation_is_held() THEN
         RETURN NULL;
     END IF;
@@ -1038,6 +1121,7 @@ BEGIN
     WHERE job.attempt_id IS NOT NULL
       AND NOT EXISTS (SELECT FROM export_attempt_events WHERE job_id = job.id AND kind = event.kind AND recorded_at = event.recorded_at)
     ON CONFLICT DO NOTHING;
+    INSERT INTO idempotency_keys SELECT * FROM jsonb_populate_recordset(NULL::idempotency_keys, written -> 'requests') ON CONFLICT DO NOTHING;
     DELETE FROM name_waits WHERE job_id = job.id;
     PERFORM return_turn(jsonb_populate_record(NULL::turns, written -> 'turn')) WHERE written ->> 'turn' IS NOT NULL;
     PERFORM return_files(job, written);
@@ -1082,6 +1166,13 @@ BEGIN
             RAISE EXCEPTION 'another job has got its key since the restore' USING ERRCODE = 'WB030';
         END IF;
         entry := replace(entry::text, first.id::text, repeated.id::text)::jsonb;
+    END IF;
+    SELECT job.* INTO repeated
+    FROM jsonb_populate_recordset(NULL::idempotency_keys, coalesce(entry #> '{relatives,0,requests}', entry #> '{own,requests}')) AS lost
+    JOIN idempotency_keys AS again USING (tenant_id, key) JOIN export_jobs AS job ON job.id = (again.answer ->> 'job')::uuid
+    WHERE job.delivery_key <> first.delivery_key AND job.status = 'Queued';
+    IF FOUND THEN
+        RAISE EXCEPTION 'its request was repeated since the restore; settle the job % as delivered, and repeat this', repeated.id USING ERRCODE = 'WB030';
     END IF;
     own := jsonb_populate_record(NULL::export_jobs, (entry #> '{own,job}') || coalesce(outcome, '{}'));
     own.publish_intended_at := line.fenced_at;
@@ -1252,7 +1343,8 @@ CREATE OR REPLACE FUNCTION unrecorded_deliveries(destination uuid) RETURNS text[
                       UNION ALL
                       SELECT format('the file that the answer %s is about', name) FROM answers_about_forgotten_files(destination) AS name WHERE NOT has_skipped
                       UNION ALL
-                      SELECT journaled_without_rows(known)) AS delivery (called)
+                      SELECT key FROM journaled_deliveries() AS one
+                      WHERE NOT has_skipped AND one.destination = known.destination_id AND has_arrived AND (lacks_rows OR NOT is_returned)) AS delivery (called)
         WHERE destination_id = destination AND retired_at IS NULL AND send = 'once' AND wait_of_record(known) = 'restored'
         ORDER BY called LIMIT 10)
 $$;
@@ -1421,6 +1513,9 @@ WHERE (kind <> 'order_blocked'
        OR NOT EXISTS (SELECT FROM export_jobs AS job, standing_order_outlook(job) AS outlook WHERE job.id = job_id AND outlook.verdict = 'due'))
   -- These only hold up later jobs, and a retired destination gets none.
   AND NOT (kind IN ('order_blocked', 'serial_held', 'standing_order_held', 'rows_held', 'unknown_file') AND is_retired(destination_id))
+UNION ALL
+SELECT 'needs_attention', id, NULL, name, why, NULL
+FROM destinations, LATERAL (SELECT disabled_by_recovery(id) WHERE NOT enabled) AS recovery (why) WHERE NOT enabled AND why IS NOT NULL
 UNION ALL
 SELECT 'retired_owes', destination, NULL, subject, why, NULL FROM retirement_concerns()
 UNION ALL

@@ -115,6 +115,15 @@ BEGIN
     UPDATE public.answers
     SET needs_person = dismissed_at IS NULL AND (outcome = 'unreadable' OR EXISTS (SELECT FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NULL))
     WHERE id = of_answer;
+    -- The hosts copy this entry to their journals, so that no restore loses a refusal in silence.
+    INSERT INTO public.audit (tenant_id, actor, action, target, detail)
+    SELECT tenant_id, session_user, 'refusing_answer', id::text, jsonb_build_object(
+               'id', id, 'tenant_id', tenant_id, 'destination_id', destination_id, 'name', name, 'listed_bytes', listed_bytes,
+               'listed_modified', listed_modified, 'listed_at', listed_at, 'about', refused.keys)
+    FROM public.answers, LATERAL (
+        SELECT left(string_agg(DISTINCT job.delivery_key, ', '), 200) AS keys FROM public.answer_parts JOIN public.export_jobs AS job ON job.id = job_id
+        WHERE answer_id = of_answer AND (refusals > 0 OR counted_refused > 0 OR file_result IN ('refused', 'partly_accepted'))) AS refused
+    WHERE id = of_answer AND (needs_person OR refused.keys IS NOT NULL);
     -- No build may take a row while its release is withdrawn. A release takes this lock first, too.
     PERFORM FROM public.row_records
     WHERE destination_id = (SELECT destination_id FROM public.answers WHERE id = of_answer)

@@ -43,6 +43,9 @@ WHERE (kind <> 'order_blocked'
   -- These only hold up later jobs, and a retired destination gets none.
   AND NOT (kind IN ('order_blocked', 'serial_held', 'standing_order_held', 'rows_held', 'unknown_file') AND is_retired(destination_id))
 UNION ALL
+SELECT 'needs_attention', id, NULL, name, why, NULL
+FROM destinations, LATERAL (SELECT disabled_by_recovery(id) WHERE NOT enabled) AS recovery (why) WHERE NOT enabled AND why IS NOT NULL
+UNION ALL
 SELECT 'retired_owes', destination, NULL, subject, why, NULL FROM retirement_concerns()
 UNION ALL
 SELECT 'schedule_stuck', destination_id, NULL, name, repeated_clash, NULL FROM schedules WHERE repeated_clash IS NOT NULL

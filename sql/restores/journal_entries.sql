@@ -54,6 +54,8 @@ BEGIN
         'job', job,
         'delivery', delivery,
         'events', ARRAY(SELECT one FROM export_attempt_events AS one WHERE job_id = job.id AND attempt_id = job.attempt_id ORDER BY id),
+        'requests', ARRAY(SELECT one FROM idempotency_keys AS one
+                          WHERE answer ->> 'job' = job.id::text AND operation IN ('create', 'job.resend', 'destination.run_now')),
         'name', (SELECT one FROM final_name_uses AS one WHERE job_id = job.id),
         'turn', (SELECT one FROM turns AS one WHERE original_job_id = job.id),
         'content', (SELECT one FROM content_digests AS one WHERE job_id = job.id),

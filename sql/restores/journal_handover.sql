@@ -28,7 +28,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     SELECT ARRAY(
         SELECT attempt FROM unnest(jobs, attempts, fences) AS one (job, attempt, fenced)
         WHERE fenced > (SELECT last_acceptance())
-          AND NOT EXISTS (SELECT FROM audit WHERE recorded_at = fenced AND origin IS NOT NULL AND request_line_id(id, recorded_at) = attempt OFFSET 0)
+          -- A request_line_id begins with the id of its entry.
+          AND NOT EXISTS (SELECT FROM audit WHERE id = ('x' || encode(uuid_send(attempt), 'hex'))::bit(64)::bigint AND recorded_at = fenced OFFSET 0)
           AND (EXISTS (SELECT FROM journal_lines WHERE attempt_id = attempt)
                OR (SELECT attempt_id = attempt AND publish_intended_at IS NOT NULL AND status <> 'Delivering' FROM export_jobs WHERE id = job) IS NOT TRUE))
 $$;
@@ -67,13 +68,12 @@ GRANT EXECUTE ON FUNCTION finish_handover TO waybill_corrector, waybill_worker;
 
 CREATE FUNCTION journaled_deliveries()
 RETURNS TABLE (attempt uuid, tenant uuid, destination uuid, key text, file text, has_arrived boolean, is_returned boolean,
-               round integer, serial bigint, day date, schedule text, run timestamptz)
+               lacks_rows boolean, serial bigint)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT line.attempt_id, (first #>> '{job,tenant_id}')::uuid, (first #>> '{job,destination_id}')::uuid,
            content #>> '{own,job,delivery_key}', content #>> '{own,job,expected_file_name}',
            EXISTS (SELECT FROM journal_lines WHERE attempt_id = line.attempt_id AND part = 'outcome' AND content ->> 'status' = 'Completed'),
-           line.is_returned, (first #>> '{turn,round}')::integer, (first #>> '{turn,serial}')::bigint, (first #>> '{turn,day}')::date,
-           first #>> '{schedule,name}', (first #>> '{job,occurrence}')::timestamptz
+           line.is_returned, line.lacks_rows, (first #>> '{turn,serial}')::bigint
     FROM journal_lines AS line, coalesce(content #> '{relatives,0}', content -> 'own') AS first
     -- A statement that follows an acceptance is still about the time before it.
     WHERE part = 'publish' AND fenced_at > coalesce((
@@ -83,22 +83,11 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 COMMENT ON FUNCTION journaled_deliveries IS 'What the journals say was published in the time that the latest restore has lost. People''s statements are compared with it.';
 REVOKE ALL ON FUNCTION journaled_deliveries FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION journaled_deliveries TO waybill_api, waybill_corrector;
-
-CREATE FUNCTION journaled_without_rows(known row_records) RETURNS SETOF text LANGUAGE sql STABLE AS $$
-    SELECT key FROM journaled_deliveries() JOIN journal_lines AS line ON attempt_id = attempt AND part = 'publish',
-         jsonb_array_elements(content -> 'batches') AS written
-    WHERE has_arrived AND (written #>> '{record,secret}')::bytea = known.secret AND NOT line.is_returned
-      -- A person may leave out the rows that the partner has refused, so one row on record is enough.
-      AND (SELECT NOT bool_or(EXISTS (SELECT FROM row_entries WHERE key = one.key AND is_current))
-           FROM journal_lines AS rows, journaled_rows(rows.content) AS one WHERE rows.attempt_id = attempt AND written -> 'parts' ? rows.part)
-$$;
-COMMENT ON FUNCTION journaled_without_rows IS 'The keys of deliveries that have arrived according to a journal, and of whose rows this record has none.';
-REVOKE ALL ON FUNCTION journaled_without_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION journaled_deliveries TO waybill_corrector;
 
 CREATE FUNCTION answers_about_forgotten_files(destination uuid) RETURNS SETOF text LANGUAGE sql STABLE AS $$
     SELECT name FROM answers
-    WHERE destination_id = destination AND needs_person AND listed_at > last_acceptance()
+    WHERE destination_id = destination AND needs_person AND read_at > last_acceptance()
       AND EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id AND why_untied = 'fits_none')
 $$;
 COMMENT ON FUNCTION answers_about_forgotten_files IS 'The answers that were fetched since the latest restore, and fit no delivery.';

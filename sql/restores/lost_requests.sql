@@ -9,9 +9,11 @@ CREATE FUNCTION journal_requests(journal uuid, OUT last_id bigint, OUT requests 
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT max(entry.id), coalesce(jsonb_agg(jsonb_build_object(
                'job', coalesce(job.id, line), 'attempt', line, 'part', 'request', 'at', recorded_at,
-               'content', jsonb_build_object('entry', entry, 'destination', destination.id, 'key', job.delivery_key)) ORDER BY entry.id)
-           FILTER (WHERE origin IS NOT NULL AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore') AND CASE
-               WHEN action IN ('job.create', 'job.send_file') THEN job.id IS NOT NULL AND job.publish_intended_at IS NULL
+               'content', jsonb_build_object('entry', entry, 'destination', destination.id, 'key', job.delivery_key,
+                                             'run', CASE WHEN job.occurrence IS NOT NULL AND action IN ('job.cancel', 'job.give_up', 'job.dismiss')
+                                                         THEN journal_job(job) - 'turn' - 'kept' - 'uploads' - 'name' END)) ORDER BY entry.id)
+           FILTER (WHERE action = 'refusing_answer' OR origin IS NOT NULL AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore') AND CASE
+               WHEN action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now') THEN job.id IS NOT NULL AND job.publish_intended_at IS NULL
                WHEN action = 'job.cancel' THEN coalesce(job.cancellation_request_id, job.stop_request_id) IS NOT NULL
                WHEN action = 'job.edit' THEN job.version > 1
                WHEN action IN ('row.skip', 'row.decide') THEN outcome IS NULL OR EXISTS (
@@ -24,9 +26,12 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     FROM (SELECT * FROM audit WHERE id > (SELECT audit_copied_to FROM journals WHERE id = journal) ORDER BY id LIMIT 5000) AS entry
     CROSS JOIN request_line_id(entry.id, recorded_at) AS line
     CROSS JOIN CAST(CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target END AS uuid) AS subject
-    LEFT JOIN export_jobs AS job ON job.id = subject
     LEFT JOIN LATERAL (SELECT id, enabled FROM destinations AS one
-                       WHERE id = coalesce(job.destination_id, subject) OR (tenant_id, one.name) = (entry.tenant_id, target) LIMIT 1) AS destination ON true
+                       WHERE id = coalesce((SELECT destination_id FROM export_jobs WHERE id = subject), subject)
+                          OR (tenant_id, one.name) = (entry.tenant_id, target) LIMIT 1) AS destination ON true
+    -- These two entries do not name the job that they have created.
+    LEFT JOIN export_jobs AS job ON job.id = CASE WHEN action IN ('job.resend', 'destination.run_now') THEN (
+        SELECT id FROM export_jobs WHERE destination_id = destination.id AND created_at >= recorded_at AND created_by = actor ORDER BY created_at LIMIT 1) ELSE subject END
     -- By then the entries before it have committed, and most requests have ended.
     WHERE recorded_at < statement_timestamp() - interval '1 second'
 $$;
@@ -45,21 +50,27 @@ GRANT EXECUTE ON FUNCTION note_copied_requests TO waybill_worker;
 CREATE FUNCTION lost_requests() RETURNS TABLE (line uuid, entry audit, destination uuid, key text, holds_back boolean, is_returned boolean)
 LANGUAGE sql STABLE AS $$
     WITH lost AS (
-        SELECT line.attempt_id, job_id, is_returned, entry, action, (content ->> 'destination')::uuid AS destination, content ->> 'key' AS key, job.status
+        SELECT line.attempt_id, job_id, is_returned, entry, action, (content ->> 'destination')::uuid AS destination, content ->> 'key' AS key, job.status,
+               content ->> 'run' IS NOT NULL AS is_scheduled
         FROM journal_lines AS line CROSS JOIN jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
         LEFT JOIN export_jobs AS job ON job.id = job_id
-        WHERE part = 'request' AND recorded_at > last_acceptance())
+        WHERE part = 'request' AND action <> 'refusing_answer' AND recorded_at > last_acceptance())
     SELECT attempt_id, entry, destination, key,
            action IN ('job.cancel', 'job.edit', 'row.skip', 'row.decide', 'destination.pause', 'destination.retire', 'destination.state_serial')
-           OR (action = 'job.cancel_many' OR action = 'job.give_up' AND status IN ('Queued', 'Running')) IS TRUE
+           OR (action = 'job.cancel_many' OR action = 'job.give_up' AND coalesce(status IN ('Queued', 'Running'), is_scheduled)) IS TRUE
            OR (action IN ('job.give_up', 'job.correct') AND EXISTS (SELECT FROM row_records WHERE destination_id = destination AND send <> 'all')),
            is_returned
     FROM lost AS own
     WHERE CASE
-        WHEN action IN ('job.create', 'job.send_file') THEN
+        WHEN action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now') THEN
             NOT EXISTS (SELECT FROM deliveries WHERE tenant_id = (entry).tenant_id AND delivery_key = key)
             AND job_id NOT IN (SELECT job_id FROM lost WHERE action = 'job.cancel')
-        WHEN action IN ('job.cancel', 'job.edit') THEN status IN ('Queued', 'Running')
+        WHEN action IN ('job.cancel', 'job.edit') THEN coalesce(status IN ('Queued', 'Running'), is_scheduled)
+        WHEN action = 'job.reconcile' THEN status = 'OutcomeUnknown'
+        -- A later file has taken the released rows. To release them again would send them twice.
+        WHEN action = 'row.release' THEN NOT EXISTS (
+            SELECT FROM row_records AS known JOIN row_batches ON record_id = known.id
+            WHERE destination_id = destination AND kind = 'file' AND began_at > (entry).recorded_at)
         WHEN action IN ('destination.pause', 'destination.retire', 'destination.enable') THEN
             (action = 'destination.retire' OR is_returned OR (SELECT enabled = (action = 'destination.pause') FROM destinations WHERE id = destination))
             AND NOT EXISTS (SELECT FROM lost WHERE destination = own.destination AND (entry).recorded_at > (own.entry).recorded_at
@@ -72,6 +83,30 @@ $$;
 COMMENT ON FUNCTION lost_requests IS 'The requests of the lost time that still matter once the deliveries have returned. holds_back: without it, something could leave that should not.';
 REVOKE ALL ON FUNCTION lost_requests FROM PUBLIC;
 
+CREATE FUNCTION return_ended_runs() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM return_job(run)
+    FROM (SELECT DISTINCT ON (job.occurrence, job.id) run
+          FROM journal_lines, jsonb_extract_path(content, 'run') AS run, jsonb_populate_record(NULL::export_jobs, run -> 'job') AS job
+          WHERE part = 'request' AND job.created_at > last_acceptance() AND job.status IN ('Canceled', 'Stopped', 'Failed', 'Rejected')
+            AND job.publish_intended_at IS NULL AND job.destination_id IN (SELECT id FROM destinations)
+            AND NOT EXISTS (SELECT FROM deliveries WHERE (tenant_id, delivery_key) = (job.tenant_id, job.delivery_key))
+          ORDER BY job.occurrence, job.id) AS ended;
+END $$;
+COMMENT ON FUNCTION return_ended_runs IS 'Puts the scheduled jobs on record that a person has ended in the lost time. Their schedules would otherwise create them again.';
+REVOKE ALL ON FUNCTION return_ended_runs FROM PUBLIC;
+
+CREATE FUNCTION return_refusing_answers() RETURNS void LANGUAGE sql AS $$
+    INSERT INTO answers (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, read_at, outcome, needs_person, problem)
+    SELECT lost.id, lost.tenant_id, destination_id, lost.name, listed_bytes, listed_modified, listed_at, clock_timestamp(), 'unreadable', true,
+           format('a restore has lost this answer, which may have refused rows or a file%s; unless it is fetched again, ask the partner to send it once more',
+                  ' of ' || (content #>> '{entry,detail,about}'))
+    FROM journal_lines, jsonb_populate_record(NULL::answers, content #> '{entry,detail}') AS lost JOIN destinations ON destinations.id = destination_id
+    WHERE part = 'request' AND content #>> '{entry,action}' = 'refusing_answer' ON CONFLICT DO NOTHING
+$$;
+COMMENT ON FUNCTION return_refusing_answers IS 'Lets each lost answer with bad news need a person, until it is fetched again. The partner may have removed it.';
+REVOKE ALL ON FUNCTION return_refusing_answers FROM PUBLIC;
+
 CREATE FUNCTION return_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
     WITH lost AS (SELECT * FROM lost_requests()),
     noted AS (UPDATE journal_lines SET is_returned = true WHERE attempt_id IN (SELECT line FROM lost)),
@@ -80,18 +115,19 @@ CREATE FUNCTION return_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
         WHERE enabled AND EXISTS (
             SELECT FROM lost WHERE holds_back AND NOT is_returned AND CASE (entry).action
                 WHEN 'job.cancel_many' THEN coalesce(destination = one.id, (entry).tenant_id = one.tenant_id)
-                    AND EXISTS (SELECT FROM export_jobs WHERE destination_id = one.id AND status IN ('Queued', 'Running'))
+                    AND EXISTS (SELECT FROM export_jobs WHERE destination_id = one.id AND status IN ('Queued', 'Running')
+                                UNION ALL SELECT FROM schedules WHERE destination_id = one.id)
                 ELSE destination = one.id END)
         RETURNING id, tenant_id, name),
     recorded AS (
         INSERT INTO audit (tenant_id, actor, action, target, detail, recorded_at, origin, outcome)
         SELECT (entry).tenant_id, (entry).actor, (entry).action,
-               CASE WHEN (entry).action IN ('job.create', 'job.send_file') THEN key ELSE (entry).target END,
+               CASE WHEN (entry).action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now') THEN key ELSE (entry).target END,
                (entry).detail, (entry).recorded_at, (entry).origin, 'LostInRestore'
         FROM lost WHERE NOT is_returned
         UNION ALL
         SELECT tenant_id, person, 'disable_destination', id::text,
-               '{"reason": "a restore has lost a decision about it; the audit has that with the outcome LostInRestore"}', clock_timestamp(), NULL, NULL
+               '{"reason": "a restore has lost a decision about it; the audit has that with the outcome LostInRestore", "needs_person": true}', clock_timestamp(), NULL, NULL
         FROM disabled)
     SELECT jsonb_build_object(
         'disabled', ARRAY(SELECT name FROM disabled ORDER BY name),
@@ -101,3 +137,12 @@ CREATE FUNCTION return_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
 $$;
 COMMENT ON FUNCTION return_requests IS 'Lists the lost requests, notes them in the audit, and disables the destinations at which one of them held something back.';
 REVOKE ALL ON FUNCTION return_requests FROM PUBLIC;
+
+CREATE FUNCTION disabled_by_recovery(destination uuid) RETURNS text
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT CASE WHEN detail ? 'needs_person' THEN detail ->> 'reason' END FROM audit
+    WHERE target = destination::text AND action IN ('disable_destination', 'retire_destination') ORDER BY id DESC LIMIT 1
+$$;
+COMMENT ON FUNCTION disabled_by_recovery IS 'Why a recovery has disabled a destination, until a person disables or retires it too.';
+REVOKE ALL ON FUNCTION disabled_by_recovery FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION disabled_by_recovery TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;

@@ -61,6 +61,7 @@ BEGIN
                 obstacles := obstacles || jsonb_build_object(line.attempt_id, format('it does not fit the other jobs of its delivery (%s)', SQLERRM));
         END;
     END LOOP;
+    PERFORM return_ended_runs(), return_refusing_answers();
     -- The last turn must be that of the last publish, in whichever order the journals came.
     FOR original IN
         SELECT coalesce(member_of, replaces_job_id, id) FROM journal_lines JOIN export_jobs ON id = job_id
@@ -124,7 +125,7 @@ BEGIN
         INSERT INTO accepted_losses (system, timeline, fences_intact, statement, accepted_by, recorded_at)
         VALUES (here.system, here.timeline, true, reason, person, clock_timestamp()) RETURNING id)
     INSERT INTO recovered_losses SELECT id, answered, doubted <> '{}' FROM accepted;
-    DELETE FROM journal_lines;
+    DELETE FROM journal_lines WHERE attempt_id NOT IN (SELECT attempt_id FROM journal_lines WHERE lacks_rows);
     RETURN answered;
 END $$;
 COMMENT ON FUNCTION end_hold_by_journals IS 'Accepts the loss, and lets schedules, counters and records of rows go on. It returns the destinations whose answers are read first.';
@@ -150,13 +151,7 @@ END $$;
 COMMENT ON FUNCTION confirm_answered_records IS 'After a recovery, lets a record of rows go on once the partner''s answers are read, unless one is about a file that no journal had.';
 REVOKE ALL ON FUNCTION confirm_answered_records FROM PUBLIC;
 
-CREATE FUNCTION recover_from_journals(listings jsonb, has_all_hosts boolean, ignores_files boolean, person text, reason text) RETURNS jsonb
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-DECLARE
-    accepted timestamptz := last_acceptance();
-    backup timestamptz;
-    obstacles jsonb;
-    plan jsonb;
+CREATE FUNCTION lock_for_recovery() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     -- To wait for one of these locks while holding another could end in a deadlock.
     LOOP
@@ -167,6 +162,33 @@ BEGIN
             PERFORM pg_sleep(0.05);
         END;
     END LOOP;
+END $$;
+COMMENT ON FUNCTION lock_for_recovery IS 'Keeps all other writers away from jobs and rows until the transaction ends.';
+REVOKE ALL ON FUNCTION lock_for_recovery FROM PUBLIC;
+
+CREATE FUNCTION return_journaled() RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    waiting bigint := (SELECT count(*) FROM journaled_deliveries() WHERE NOT is_returned);
+BEGIN
+    IF waiting > 0 THEN
+        PERFORM lock_for_recovery();
+        PERFORM return_deliveries() WHERE installation_is_held();
+    END IF;
+    RETURN greatest(0, waiting - (SELECT count(*) FROM journaled_deliveries() WHERE NOT is_returned));
+END $$;
+COMMENT ON FUNCTION return_journaled IS 'Puts the publishes that were handed in on record, and counts them. Their keys, numbers, runs and rows then bind a person''s statements.';
+REVOKE ALL ON FUNCTION return_journaled FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION return_journaled TO waybill_corrector;
+
+CREATE FUNCTION recover_from_journals(listings jsonb, has_all_hosts boolean, ignores_files boolean, person text, reason text) RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    accepted timestamptz := last_acceptance();
+    backup timestamptz;
+    obstacles jsonb;
+    plan jsonb;
+BEGIN
+    PERFORM lock_for_recovery();
     IF NOT installation_is_held() THEN
         RETURN NULL;
     END IF;

@@ -1,4 +1,4 @@
--- A forgotten delivery returns to the record as it was, with its name, its number and its period. Only recover_from_journals
+-- A forgotten delivery returns to the record as it was, with its name, its number and its period. Only return_deliveries
 -- calls these functions, with the triggers on jobs turned off. SQLSTATE WB030 says why a delivery cannot return.
 
 CREATE FUNCTION return_turn(turn turns) RETURNS void LANGUAGE plpgsql AS $$
@@ -139,6 +139,7 @@ BEGIN
     WHERE job.attempt_id IS NOT NULL
       AND NOT EXISTS (SELECT FROM export_attempt_events WHERE job_id = job.id AND kind = event.kind AND recorded_at = event.recorded_at)
     ON CONFLICT DO NOTHING;
+    INSERT INTO idempotency_keys SELECT * FROM jsonb_populate_recordset(NULL::idempotency_keys, written -> 'requests') ON CONFLICT DO NOTHING;
     DELETE FROM name_waits WHERE job_id = job.id;
     PERFORM return_turn(jsonb_populate_record(NULL::turns, written -> 'turn')) WHERE written ->> 'turn' IS NOT NULL;
     PERFORM return_files(job, written);
@@ -183,6 +184,13 @@ BEGIN
             RAISE EXCEPTION 'another job has got its key since the restore' USING ERRCODE = 'WB030';
         END IF;
         entry := replace(entry::text, first.id::text, repeated.id::text)::jsonb;
+    END IF;
+    SELECT job.* INTO repeated
+    FROM jsonb_populate_recordset(NULL::idempotency_keys, coalesce(entry #> '{relatives,0,requests}', entry #> '{own,requests}')) AS lost
+    JOIN idempotency_keys AS again USING (tenant_id, key) JOIN export_jobs AS job ON job.id = (again.answer ->> 'job')::uuid
+    WHERE job.delivery_key <> first.delivery_key AND job.status = 'Queued';
+    IF FOUND THEN
+        RAISE EXCEPTION 'its request was repeated since the restore; settle the job % as delivered, and repeat this', repeated.id USING ERRCODE = 'WB030';
     END IF;
     own := jsonb_populate_record(NULL::export_jobs, (entry #> '{own,job}') || coalesce(outcome, '{}'));
     own.publish_intended_at := line.fenced_at;

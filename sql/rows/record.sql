@@ -87,7 +87,8 @@ CREATE FUNCTION unrecorded_deliveries(destination uuid) RETURNS text[] LANGUAGE 
                       UNION ALL
                       SELECT format('the file that the answer %s is about', name) FROM answers_about_forgotten_files(destination) AS name WHERE NOT has_skipped
                       UNION ALL
-                      SELECT journaled_without_rows(known)) AS delivery (called)
+                      SELECT key FROM journaled_deliveries() AS one
+                      WHERE NOT has_skipped AND one.destination = known.destination_id AND has_arrived AND (lacks_rows OR NOT is_returned)) AS delivery (called)
         WHERE destination_id = destination AND retired_at IS NULL AND send = 'once' AND wait_of_record(known) = 'restored'
         ORDER BY called LIMIT 10)
 $$;

@@ -38,8 +38,10 @@ pub async fn perform(visit: &Visit<'_>, name: &str, key: String, file: Option<Co
         if let Some(jobs) = input.remove("each_job") {
             return for_each_job(visit, route, &input, &key, serde_json::from_value(jobs)?).await;
         }
-        let call =
-            waybill_api::Call { idempotency_key: (route.writes() && !is_plan).then_some(key), ..visit.call(route.name, input) };
+        let call = waybill_api::Call {
+            idempotency_key: (route.writes() && !is_plan).then_some(key),
+            ..visit.call(route.name, input)
+        };
         answer(visit, route, &visit.gateway.perform_with(call, file).await?)
     };
     // After a dry run the form stays open, to be sent for real.

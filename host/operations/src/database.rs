@@ -262,7 +262,7 @@ pub async fn warnings(pool: &Pool, acceptance: &LossAcceptance) -> Result<String
             );
             return Err(OperationError::conflict("DeliveryForgotten", Message::new(text)));
         }
-        warnings = format!("Warning: {known}. Other deliveries may be forgotten too; during the hold, `waybill database recover` puts them on record. ");
+        warnings = format!("Warning: {known}. Other deliveries may be forgotten too. ");
     }
     if standing && !store::waits_for_standby(pool).await? {
         warnings += "Warning: this server waits for no standby (synchronous_standby_names is empty), so a failover may \

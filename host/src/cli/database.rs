@@ -117,7 +117,6 @@ fn show(state: &database::DatabaseState, output: Output) -> anyhow::Result<Ended
             format!(
                 "{} since a restore or failover: {} queued, {} running or delivering, {} with an unknown outcome{}{}{undelivered}\n\
                  Each may have been delivered: waybill job explain JOB\n\
-                 To settle that by the hosts' journals, start the hosts, and run: waybill database recover\n\
                  If a journal is missing, ask the partners, and release the rest: waybill database accept --help",
                 counted(held.total.unsigned_abs(), "job"),
                 held.queued,
@@ -131,8 +130,13 @@ fn show(state: &database::DatabaseState, output: Output) -> anyhow::Result<Ended
             || "destinations without an environment".to_owned(),
             |environment| format!("the environment {environment}"),
         );
+        let next = if on_hold {
+            "\n\nYou need those steps only if a host's journal is missing. Start the hosts, and run: waybill database recover"
+        } else {
+            ""
+        };
         format!(
-            "serves     {environment}\nsystem     {}\ntimeline   {}\nfailovers  {standing}\nheld back  {waiting}{}",
+            "serves     {environment}\nsystem     {}\ntimeline   {}\nfailovers  {standing}\nheld back  {waiting}{}{next}",
             state.system, state.timeline, automation(&state.automation)
         )
     })?;

@@ -205,8 +205,10 @@ pub fn main() -> ExitCode {
 }
 
 async fn run(common: &Common, output: Output, command: Command) -> anyhow::Result<Ended> {
-    let needs_config =
-        !matches!(command, Command::Plugin(_) | Command::Demo(_) | Command::Manual(_) | Command::Config(config::ConfigCommand::Check(_)));
+    let needs_config = !matches!(
+        command,
+        Command::Plugin(_) | Command::Demo(_) | Command::Manual(_) | Command::Config(config::ConfigCommand::Check(_))
+    );
     let config = if needs_config { Config::load(common.config.as_deref())? } else { Config::default() };
     let (backend, profile) =
         (Backend::new(config, common.embedded, common.profile.clone(), !common.json), common.profile.as_deref());

@@ -28,6 +28,11 @@ pub async fn clash_of(
     served: &ServedDestination,
     run: OffsetDateTime,
 ) -> Result<Option<Clash>, StoreError> {
+    let uses = |parameter| state.parameters.iter().any(|name| name == parameter);
+    // Such a query selects by the run's own date, so the next run would not have its rows.
+    if uses("period_end") && !uses("period_start") && served.destination.version().rows.queries.is_empty() {
+        return Ok(None);
+    }
     let (schedule, naming) = (&state.schedule, naming_of(&served.bundle.manifest, &served.destination));
     let Some(clash) = Clash::of(schedule, &state.position(), state.destination, naming, run) else { return Ok(None) };
     // The last run may have had other rules or no file. Without a job on record, its period is open or a restore has lost it.

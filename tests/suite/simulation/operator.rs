@@ -134,6 +134,8 @@ impl World {
                     self.write_off(job).await?;
                 }
             }
+            // The file's record was begun anew in the lost time. The operator has skipped only the rows that the partner has.
+            None if recommended.advice.contains("send only those in a new job") => self.write_off(job).await?,
             other => bail!("the operator cannot follow {other:?}"),
         }
         Ok(())

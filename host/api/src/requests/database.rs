@@ -149,11 +149,28 @@ impl Operation for AcceptLoss {
             accepted_by: context.by(),
         };
         let (before, after) = (store::read_hold(pool).await?, store::hold_after(pool, &acceptance).await?);
-        let effect = database::effect(pool, &before, &after).await?;
-        let warnings = database::warnings(pool, &acceptance).await?;
-        let unfenced = effect.keep_waiting.iter().filter(|held| self.fences_intact && job.is_none_or(|job| job == held.job));
+        let mut effect = database::effect(pool, &before, &after).await?;
+        let mut warnings = database::warnings(pool, &acceptance).await?;
+        let unfenced =
+            effect.keep_waiting.iter().filter(|held| self.fences_intact && job.is_none_or(|job| job == held.job));
         let unsent: Vec<_> = effect.will_be_sent.iter().chain(unfenced).collect();
-        waybill_operations::recover::contradictions::check_release(pool, &unsent).await?;
+        waybill_operations::recover::contradictions::check_release(
+            pool,
+            &unsent,
+            before.installation && self.all && self.fences_intact,
+        )
+        .await?;
+        let ends_hold = before.installation && self.all && !self.dry_run;
+        let returned = if ends_hold { store::recover::return_journaled(pool).await? } else { 0 };
+        if returned > 0 {
+            warnings = format!(
+                "{warnings}The hosts' journals have put {} on record. ",
+                words::counted(returned, "forgotten file")
+            );
+            effect =
+                database::effect(pool, &store::read_hold(pool).await?, &store::hold_after(pool, &acceptance).await?)
+                    .await?;
+        }
         let (outcome, recorded, will) = if self.dry_run {
             ("DryRun", "Nothing was written.".to_owned(), "would")
         } else {

@@ -171,16 +171,6 @@ impl Operation for ResumeSchedule {
         let last = rounded.unwrap_or(self.last.0);
         let uses_period = state.parameters.iter().any(|name| name == "period_start");
         let times_have_changed = state.since > state.last.unwrap_or(state.began_at);
-        if state.held {
-            waybill_operations::recover::contradictions::check_last_run(
-                &context.pool,
-                state.destination,
-                &self.schedule,
-                self.last.0,
-                &state.schedule.zone(),
-            )
-            .await?;
-        }
         if !state.held && state.runs_without_job.is_empty() {
             return Err(OperationError::conflict(
                 "NotWaiting",

@@ -147,9 +147,6 @@ impl Operation for StateSerial {
             );
             return Err(OperationError::conflict("TooLong", Message::new(text)));
         }
-        if before.held {
-            waybill_operations::recover::contradictions::check_last_serial(&context.pool, destination, before.day, last, self.started_again).await?;
-        }
         let (mut keep, mut renumber) = (Vec::new(), Vec::new());
         for (typed, decision) in &self.jobs {
             let job = jobs::find(&context.pool, context.job(typed).await?).await?;

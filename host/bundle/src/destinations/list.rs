@@ -14,6 +14,8 @@ use super::{DestinationEntry, FILE};
 use crate::document::{Document, DocumentError, SHARED_OFFSET, unknown_key};
 use crate::error::BundleFault;
 
+const SOURCE_KEYS: [&str; 3] = ["url", "url_file", "url_env"];
+
 /// What a database contributes to the choice of a bundle's destinations.
 #[derive(Debug, Clone, Default)]
 pub struct DatabaseFacts {
@@ -40,13 +42,13 @@ pub fn parse(
     let here = database.and_then(|database| database.environment);
     all.retain(|one| one.environment().ok().flatten().zip(here).is_none_or(|(own, here)| own == here));
     let mut by_id: HashMap<Uuid, Vec<&FoundEntry<'_>>> = HashMap::new();
-    let mut tenants: HashMap<Environment, BTreeSet<Uuid>> = HashMap::new();
+    let mut tenants: HashMap<_, BTreeSet<Uuid>> = HashMap::new();
     for one in &all {
         if let Some(id) = one.uuid("id") {
             by_id.entry(id).or_default().push(one);
         }
-        if one.shared_unfiltered_query().is_some() {
-            tenants.entry(one.counts_for()).or_default().extend(one.uuid("tenant"));
+        for query in one.shared_unfiltered_queries() {
+            tenants.entry((one.counts_for(), query)).or_default().extend(one.uuid("tenant"));
         }
     }
     let read = |one: &FoundEntry<'_>| {
@@ -55,9 +57,12 @@ pub fn parse(
         one.file.clone_into(&mut entry.version.file);
         database.map_or(Ok(()), |database| one.check_environment(environment, database.environment))?;
         one.check_id(entry.id, by_id.get(&entry.id).map_or(&[], Vec::as_slice), database)?;
-        let is_only_tenant = tenants.get(&one.counts_for()).is_none_or(|all| all.len() == 1);
-        if !shared_tenant.map_or(is_only_tenant, |tenant| tenant == entry.tenant) {
-            one.check_other_tenant()?;
+        for query in one.shared_unfiltered_queries() {
+            let has_rival = tenants.get(&(one.counts_for(), query)).is_some_and(|all| all.len() > 1);
+            let is_another_tenants = shared_tenant.is_some() && !one.has_own_source(query.0);
+            if shared_tenant != Some(entry.tenant) && (has_rival || is_another_tenants) {
+                return Err(one.rows_of_another_tenant(query.0));
+            }
         }
         Ok(entry)
     };
@@ -102,7 +107,7 @@ fn find(texts: &DestinationTexts) -> Result<FoundEntries<'_>, DocumentError> {
         match entries {
             Ok(entries) => all.extend(entries),
             Err(fault) => {
-                refused.push(RefusedDestination { id: None, tenant: None, name: None, file: file.clone(), fault })
+                refused.push(RefusedDestination { id: None, tenant: None, name: None, file: file.clone(), fault });
             }
         }
     }
@@ -190,26 +195,30 @@ impl FoundEntry<'_> {
         Err(self.fault("id", what))
     }
 
-    /// The name of a query that has its `all_rows`, its text and its database from `[shared]`.
-    fn shared_unfiltered_query(&self) -> Option<&str> {
-        let queries = self.document.value_at(&["destination", "0", "queries"])?.get_ref().as_table()?;
-        let (name, _) = queries.iter().find(|(_, query)| {
-            let query = query.get_ref();
-            let mut keys =
-                ["all_rows", "sql", "url", "url_file", "url_env"].into_iter().filter_map(|key| query.get(key));
-            query.get("all_rows").is_some_and(|all| all.get_ref().as_bool() == Some(true))
-                && keys.all(|value| value.span().start >= SHARED_OFFSET)
-        })?;
-        Some(name.get_ref())
+    /// The name and the database of each query that has its `all_rows` and its text from `[shared]`.
+    fn shared_unfiltered_queries(&self) -> Vec<(&str, [Option<&str>; 3])> {
+        let queries = self.document.value_at(&["destination", "0", "queries"]).and_then(|all| all.get_ref().as_table());
+        let unfiltered = queries.into_iter().flatten().filter(|(_, query)| {
+            let shared = |key: &str| query.get_ref().get(key).filter(|value| value.span().start >= SHARED_OFFSET);
+            shared("sql").is_some() && shared("all_rows").is_some_and(|all| all.get_ref().as_bool() == Some(true))
+        });
+        let source =
+            |name: &str| SOURCE_KEYS.map(|key| self.document.text_at(&["destination", "0", "queries", name, key]));
+        unfiltered.map(|(name, _)| (&**name.get_ref(), source(name.get_ref()))).collect()
+    }
+
+    fn has_own_source(&self, query: &str) -> bool {
+        let mut values =
+            SOURCE_KEYS.iter().filter_map(|key| self.document.value_at(&["destination", "0", "queries", query, key]));
+        values.any(|value| value.span().start < SHARED_OFFSET)
     }
 
     /// `all_rows` states that the rows belong to one tenant, so no other may inherit it.
-    fn check_other_tenant(&self) -> Result<(), DocumentError> {
-        let Some(query) = self.shared_unfiltered_query() else { return Ok(()) };
+    fn rows_of_another_tenant(&self, query: &str) -> DocumentError {
         let what = format!(
             "the shared query {query:?} has `all_rows`, so several tenants would get the same rows; let it use :tenant instead, or give this destination its own database. If this tenant may see all those rows, write `all_rows = true` under [destination.queries.{query}]"
         );
-        Err(self.fault("tenant", what))
+        self.fault("tenant", what)
     }
 
     fn refused(&self, error: DocumentError) -> RefusedDestination {

@@ -27,12 +27,12 @@ pub(crate) fn plan(visit: &Visit<'_>, done: &Done<RecoveryPlan>) -> Markup {
     let latest = deliveries.iter().rev().take(MOST_SHOWN).map(|one| delivery_cells(one).map(|text| Cell::text(&text)));
     html! {
         p.note.good[plan.evidence.ends_hold].warn[!plan.evidence.ends_hold] { (prose(visit, &done.sentence)) }
-        @if deliveries.len() > MOST_SHOWN { p.faint { "These are the latest " (MOST_SHOWN) " forgotten files." } }
-        @if !deliveries.is_empty() { (Table::new(DELIVERY_COLUMNS, latest).markup("")) }
         @for section in plan.sections() {
             p { b { (prose(visit, section.heading)) } }
             ul { @for line in &section.lines { li { (line) } } }
         }
+        @if deliveries.len() > MOST_SHOWN { p.faint { "These are the latest " (MOST_SHOWN) " forgotten files." } }
+        @if !deliveries.is_empty() { (Table::new(DELIVERY_COLUMNS, latest).markup("")) }
         @if done.outcome == "DryRun" {
             label.check {
                 input type="checkbox" name="confirm" value=(plan.code);

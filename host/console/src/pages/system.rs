@@ -182,6 +182,7 @@ pub(super) async fn database(visit: &Visit<'_>) -> Result<Page> {
             }
         }))
         @if !automation.is_empty() { (card("Schedules, counters, standing orders and records of rows", &html! {
+            @if state.on_hold { p.faint { "Recover first. These steps are for what that leaves waiting." } }
             ul.rows { @for line in &automation { li {
                 div { (prose(visit, &line.text)) }
                 a.button href={ "/partners/" (line.destination) "?tenant=" (line.tenant) } { "Open the destination" }

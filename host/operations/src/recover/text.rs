@@ -29,6 +29,15 @@ impl RecoveryPlan {
                  journal turns up. Otherwise ask the partners what else they have got: `waybill database show` lists what waits for that."
             ),
         }];
+        if !evidence.lost_requests.is_empty() {
+            let (requests, disabled) = (evidence.lost_requests.len() as u64, evidence.disabled.len() as u64);
+            let disabled = if disabled > 0 {
+                format!(", and disables {} for that", counted(disabled, "destination"))
+            } else {
+                String::new()
+            };
+            sentences.push(format!("It leaves {} for you to repeat{disabled}.", counted(requests, "lost request")));
+        }
         if unknown > 0 {
             sentences.push(format!(
                 "After the hold, the hosts look for evidence on {}.",
@@ -75,7 +84,7 @@ impl RecoveryPlan {
                 evidence.lost_requests.iter().map(request_line).collect(),
             ),
             (
-                "These destinations are disabled until you have done so, and have run `waybill partner resume NAME --reason WHY`:",
+                "These destinations are disabled. Repeat their requests, and then, unless one was to disable or retire it, run `waybill partner resume NAME --reason WHY`:",
                 evidence.disabled.clone(),
             ),
             ("No journal has a publish of these open jobs, so they go on:", unsent.collect()),
@@ -127,7 +136,9 @@ fn host_line(host: &HostJournal) -> String {
 
 fn request_line(request: &LostRequest) -> String {
     let what = match request.action.as_str() {
-        "job.create" | "job.send_file" => "a new job, which never left".to_owned(),
+        "job.create" | "job.send_file" | "job.resend" | "destination.run_now" => {
+            "a new job, which never left".to_owned()
+        }
         "job.reconcile" | "job.correct" => "job settle".to_owned(),
         "destination.pause" => "partner disable".to_owned(),
         "destination.enable" => "partner resume".to_owned(),

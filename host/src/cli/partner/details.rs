@@ -117,8 +117,15 @@ fn in_words(
         Ok(setup) => fact(
             "To change it",
             &format!(
-                "{} has the server, keys, queries and schedules.\n{} has the contract, format and names; raise its revision, now {}.",
-                setup.destinations_file, setup.partner_file, profile.revision
+                "{} has the server, keys, queries and schedules{}.\n{} has the contract, format and names; raise its revision, now {}.",
+                setup.destinations_file,
+                if setup.destinations_file.ends_with("destinations.toml") {
+                    ""
+                } else {
+                    ", except those that the bundle's destinations.toml shares"
+                },
+                setup.partner_file,
+                profile.revision
             ),
         ),
         Err(why) => fact("Not shown", &format!("The folder, keys and queries, because {why}.")),

@@ -28,7 +28,9 @@ pub async fn unread(pool: &Pool, round: Round, digest: &str) -> Result<Vec<Unrea
         "-- store::unread_answers
          SELECT id, name, describe_upload(upload_id) AS content FROM answers
          WHERE destination_id = $1 AND (needs_person OR read_at IS NULL)
-           AND (read_at IS NULL OR (outcome = 'unreadable' AND ($2 OR rules ->> 'digest' <> $3)))
+           AND (read_at IS NULL OR (outcome = 'unreadable' AND CASE
+                   -- An answer that a restore has lost is read once it is fetched again.
+                   WHEN rules IS NULL THEN upload_id IS NOT NULL ELSE $2 OR rules ->> 'digest' <> $3 END))
          ORDER BY listed_at",
         round.destination,
         round.was_requested,

@@ -39,6 +39,7 @@ pub async fn recorded(pool: &Pool) -> Result<Vec<RecordedFinding>, StoreError> {
         r#"-- store::recorded_findings
            SELECT check_name AS "check", subject, finding, advice FROM findings
            WHERE (check_name, subject) NOT IN (SELECT check_name, subject FROM acknowledged_findings WHERE until > statement_timestamp())
+             AND (check_name <> 'restore' OR installation_is_held())
            ORDER BY check_name, finding"#
     );
     run!(pool, "recorded_findings", query.fetch_all)

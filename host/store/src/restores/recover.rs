@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use sqlx::Executor as _;
 use sqlx::types::Json;
-use time::{Date, OffsetDateTime};
 use uuid::Uuid;
 
 use super::hold::{self, Hold};
+use crate::database::connection::Connection;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
@@ -127,9 +127,7 @@ pub async fn recover(
     const ACT: &str = "recover_from_journals";
     let sort = |error| StoreError::sort(ACT, error);
     let mut connection = pool.acquire(ACT).await?;
-    connection.wait_up_to(Duration::from_hours(1));
-    connection.begin().await.map_err(sort)?;
-    connection.execute("SET LOCAL statement_timeout = '1h'").await.map_err(sort)?;
+    begin_long(&mut connection).await.map_err(sort)?;
     let query = sqlx::query_scalar!(
         r#"-- store::recover_from_journals
            SELECT recover_from_journals($1, $2, $3, $4, $5) AS "evidence: Json<RestoreEvidence>""#,
@@ -149,29 +147,36 @@ pub async fn recover(
 /// A delivery that has arrived according to a journal, and that is not on record again.
 pub struct JournaledArrival {
     pub tenant: Uuid,
-    pub destination: Uuid,
     pub key: String,
     pub file: String,
-    /// Only if it is from the period of the day that was asked about.
-    pub serial: Option<i64>,
-    /// How often the counter had started again since the backup.
-    pub later_rounds: Option<i32>,
-    pub schedule: Option<String>,
-    pub run: Option<OffsetDateTime>,
 }
 
-/// The newest comes first.
-pub async fn journaled_arrivals(pool: &Pool, day: Option<Date>) -> Result<Vec<JournaledArrival>, StoreError> {
+pub async fn journaled_arrivals(pool: &Pool) -> Result<Vec<JournaledArrival>, StoreError> {
     let query = sqlx::query_as!(
         JournaledArrival,
         r#"-- store::journaled_arrivals
-           SELECT tenant AS "tenant!", destination AS "destination!", key AS "key!", file AS "file!",
-                  CASE WHEN $1::date IS NULL OR day = ANY (serial_period(rules, $1)) THEN serial END AS serial,
-                  one.round - counter.round AS later_rounds, schedule, run
-           FROM journaled_deliveries() WITH ORDINALITY AS one JOIN destinations ON id = destination
-           LEFT JOIN serial_numbers AS counter ON destination_id = destination
-           WHERE has_arrived AND NOT is_returned ORDER BY ordinality DESC"#,
-        day
+           SELECT tenant AS "tenant!", key AS "key!", file AS "file!" FROM journaled_deliveries() WHERE has_arrived AND NOT is_returned"#
     );
     run!(pool, "journaled_arrivals", query.fetch_all)
+}
+
+/// Puts on record what the journals have, for a person who ends the hold without a recovery. Returns the number of files.
+pub async fn return_journaled(pool: &Pool) -> Result<u64, StoreError> {
+    const ACT: &str = "return_journaled";
+    let sort = |error| StoreError::sort(ACT, error);
+    let mut connection = pool.acquire(ACT).await?;
+    begin_long(&mut connection).await.map_err(sort)?;
+    let query = sqlx::query_scalar!(
+        r#"-- store::return_journaled
+           SELECT return_journaled() AS "files!""#
+    );
+    let files = query.fetch_one(&mut *connection).await.map_err(sort)?;
+    connection.commit().await.map_err(sort)?;
+    Ok(files.unsigned_abs())
+}
+
+async fn begin_long(connection: &mut Connection) -> Result<(), sqlx::Error> {
+    connection.wait_up_to(Duration::from_hours(1));
+    connection.begin().await?;
+    connection.execute("SET LOCAL statement_timeout = '1h'").await.map(drop)
 }

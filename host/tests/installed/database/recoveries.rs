@@ -86,11 +86,13 @@ async fn a_host_that_the_backup_does_not_know_shows_in_the_evidence_and_false_st
 
     let host = restore(&acme).await?;
     acme.run("waybill database recover --dry-run").says(0, &["2.csv at acme", "by the host", "does not end the hold"]);
-    acme.ok("waybill database accept --all --lost some");
-    acme.run("waybill partner serial acme --last 2 --reason guess").says(4, &["3.csv was delivered", "the number 3"]);
+    acme.run("waybill database accept --all --lost nothing --fences-intact").says(4, &["3.csv was delivered"]);
+    acme.run("waybill database accept --all --lost some").says(0, &["1 forgotten file on record"]);
+    acme.run("waybill partner serial acme --last 2 --reason guess").says(4, &["State 3"]);
     acme.run("waybill partner resume acme --schedule yearly --last-run 2020-01-01T00:00:00Z --reason guess")
-        .says(4, &["3.csv was delivered"]);
-    acme.run("waybill partner resume acme --rows-complete --reason guess").says(4, &["the record lacks their rows"]);
+        .says(4, &["TooEarly"]);
+    answer(&acme, "two", "file,row,result,reason\n2.csv,3,accepted,\n").await?;
+    acme.run("waybill partner resume acme --rows-complete --reason guess").says(4, &["the answer out/two is about"]);
     host.stop();
 
     // The journal that comes late is read from its disk, without its host.
@@ -126,9 +128,37 @@ async fn an_interrupted_publish_returns_as_unknown_and_a_lost_cancellation_disab
     acme.run("waybill database accept --all --lost nothing").says(4, &["queued.csv was delivered"]);
     recover(&acme)
         .says(0, &["1 unknown outcome", "unsent at acme: a new job", "withdrawn at acme: job cancel", "are disabled"]);
-    assert_eq!(acme.count("destinations WHERE enabled"), 0);
+    acme.run("waybill status").says(4, &["has lost a decision"]).omits(&["All jobs are held"]);
     acme.ok("waybill job cancel withdrawn --reason again; waybill partner resume acme --reason repeated");
     acme.becomes(&repeated, "Completed").await?;
     assert_eq!(["queued", "interrupted"].map(|key| acme.publishes(key)), [1, 1]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_recovery_loses_no_removed_refusal_and_repeats_no_request_release_or_canceled_run() -> anyhow::Result<()> {
+    let acme = bank().await?;
+    let host = dump_while_stopped(&acme, acme.host().await?).await?;
+    let request = "waybill job create --destination acme --idempotency-key order-7 --wait";
+    acme.ok(request);
+    answer(&acme, "one", "file,row,result,reason\n1.csv,2,refused,closed account\n").await?;
+    acme.ok("waybill row resend acme 1 --reason lost");
+    acme.delivered("again").await?;
+    let look = acme.server.hold(When::Before, Action::Stat);
+    acme.create("ahead");
+    look.reached().await?;
+    acme.ok("waybill partner run acme; waybill job cancel $(psql $DB -Atc 'SELECT job_id FROM scheduled_jobs') --reason 'paid by hand'");
+    look.open();
+    acme.completes(3).await?;
+    acme.until("cat data/journal-*/*.jsonl", "paid by hand").await?;
+    host.stop();
+    assert!(acme.server.collect("/out/one"));
+
+    let _host = restore(&acme).await?;
+    recover(&acme).says(0, &["3 forgotten files"]).omits(&["row release", "are disabled"]);
+    acme.ok(request);
+    assert_eq!((acme.count("export_jobs"), acme.count("export_jobs WHERE status = 'Canceled'")), (4, 1));
+    acme.run("waybill status").says(4, &["out/one"]);
+    acme.run("waybill answer list --json").says(0, &["a restore has lost this answer"]);
     Ok(())
 }

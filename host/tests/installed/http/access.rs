@@ -30,7 +30,10 @@ const NEEDS: [(&str, &str); 9] = [
     ),
     ("reconciler", "job.reconcile job.correct answer.tie"),
     ("downloader", "job.preview job.download job.refused_rows row.owed answer.download"),
-    ("admin*", "token.create token.list token.revoke access.create_link database.restored database.recover database.accept"),
+    (
+        "admin*",
+        "token.create token.list token.revoke access.create_link database.restored database.recover database.accept",
+    ),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -111,3 +111,10 @@ fn another_tenant_does_not_inherit_all_rows() {
     let list = read(&main.replace("[shared]", &owner), &files, None);
     assert_eq!((names(&list), &list.entries[1].tenant_name), (vec!["a", "c"], &None));
 }
+
+#[test]
+fn a_database_that_two_tenants_name_is_the_own_of_neither() {
+    let files = [("b.toml", 2), ("c.toml", 3)]
+        .map(|(file, id)| (file, entry(id, &file[..1]) + "queries.rows.url_env = 'SAME'"));
+    assert_eq!(read(&format!("{SHARED}all_rows = true\n"), &files, None).refused.len(), 2);
+}

@@ -222,7 +222,12 @@ fn failed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     {
         return Some(advice);
     }
-    Some(replace(record, steps).unwrap_or_else(|| steps.create("If the file is still needed, create a new job.")))
+    let anew = if record.conditions.set.as_ref().is_some_and(|set| set.has_begun) {
+        "Ask the partner to discard the files that have arrived, and give this set up. Only then create a new job."
+    } else {
+        "If the file is still needed, create a new job."
+    };
+    Some(replace(record, steps).unwrap_or_else(|| steps.create(anew)))
 }
 
 /// The advice to replace the job, with whatever the person has to weigh.

@@ -266,7 +266,8 @@ fn sharing(directory: &Path, bundle: &ExaminedBundle) -> anyhow::Result<(Destina
     let rewritten =
         with_shared_table(&read_text(directory, DESTINATIONS_FILE)?).ok_or_else(|| nothing_shared(bundle))?;
     let texts = DestinationTexts::with_main(directory, &rewritten)?;
-    let versions = |of: &ExaminedBundle| Vec::from_iter(of.destinations.iter().map(|one| one.version().digest.clone()));
+    let versions =
+        |of: &ExaminedBundle| of.destinations.iter().map(|one| one.version().digest.clone()).collect::<Vec<_>>();
     if versions(&examine_texts(directory, Some(Ok(texts.clone())), None)?) != versions(bundle) {
         bail!(nothing_shared(bundle));
     }
