@@ -6630,7 +6630,7 @@ CREATE FUNCTION public.journal_requests(journal uuid, OUT last_id bigint, OUT re
     SELECT max(entry.id), coalesce(jsonb_agg(jsonb_build_object(
                'job', coalesce(job.id, line), 'attempt', line, 'part', 'request', 'at', recorded_at,
                'content', jsonb_build_object('entry', entry, 'destination', destination.id, 'key', job.delivery_key,
-                                             'run', CASE WHEN job.occurrence IS NOT NULL AND action IN ('job.cancel', 'job.give_up', 'job.dismiss')
+                                             'run', CASE WHEN job.occurrence IS NOT NULL AND action IN ('job.cancel', 'job.give_up', 'job.dismiss', 'job.edit')
                                                          THEN journal_job(job) - 'turn' - 'kept' - 'uploads' - 'name' END)) ORDER BY entry.id)
            FILTER (WHERE action = 'refusing_answer' OR origin IS NOT NULL AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore') AND CASE
                WHEN action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now') THEN job.id IS NOT NULL AND job.publish_intended_at IS NULL
@@ -6641,8 +6641,8 @@ CREATE FUNCTION public.journal_requests(journal uuid, OUT last_id bigint, OUT re
                    WHERE destination_id = destination.id AND kind = 'skip' AND built_at > recorded_at)
                WHEN action IN ('destination.pause', 'destination.retire') THEN NOT destination.enabled
                WHEN action = 'destination.enable' THEN destination.enabled
-               ELSE action IN ('job.cancel_many', 'job.give_up', 'job.dismiss', 'job.correct', 'job.reconcile', 'row.release',
-                               'destination.state_serial', 'schedule.skip_period', 'token.revoke') END), '[]')
+               WHEN action IN ('destination.state_serial', 'job.give_up', 'row.release') THEN coalesce(outcome IN ('Counting', 'Held', 'GivenUp', 'Released', 'NotKnown'), true)
+               ELSE action IN ('job.cancel_many', 'job.dismiss', 'job.correct', 'job.reconcile', 'schedule.skip_period', 'token.revoke') END), '[]')
     FROM (SELECT * FROM audit WHERE id > (SELECT audit_copied_to FROM journals WHERE id = journal) ORDER BY id LIMIT 5000) AS entry
     CROSS JOIN request_line_id(entry.id, recorded_at) AS line
     CROSS JOIN CAST(CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target END AS uuid) AS subject
