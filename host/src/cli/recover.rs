@@ -47,7 +47,7 @@ impl Recover {
         output.answer(&done, || format!("{}\n\n{}", described(&done.about), done.sentence))?;
         if self.confirm.is_none() {
             if let Some(statement) = done.about.statement() {
-                output.remark(&format!("{statement} If one has, start it, or add --host-missing."))?;
+                output.remark(&format!("{statement} Otherwise start the other host, or add --host-missing."))?;
             } else if !done.about.evidence.unknown_files.is_empty() && !self.anyway {
                 output.remark("If those new files are not ours, add --anyway.")?;
             }

@@ -3,7 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_operations::{OperationError, database, words};
+use waybill_operations::recover::contradictions::against_release;
+use waybill_operations::{Message, OperationError, database, words};
 use waybill_rules::access::AccessRole;
 use waybill_rules::environment::Environment;
 use waybill_rules::job::status::Role;
@@ -154,12 +155,16 @@ impl Operation for AcceptLoss {
         let unfenced =
             effect.keep_waiting.iter().filter(|held| self.fences_intact && job.is_none_or(|job| job == held.job));
         let unsent: Vec<_> = effect.will_be_sent.iter().chain(unfenced).collect();
-        waybill_operations::recover::contradictions::check_release(
-            pool,
-            &unsent,
-            before.installation && self.all && self.fences_intact,
-        )
-        .await?;
+        if let Some(why) = against_release(pool, &unsent, before.installation && self.all && self.fences_intact).await?
+        {
+            if !self.dry_run {
+                return Err(OperationError::conflict(
+                    "DeliveryForgotten",
+                    Message::new(format!("Nothing was recorded, because {why}")),
+                ));
+            }
+            warnings = format!("{warnings}This would be refused, because {why} ");
+        }
         let ends_hold = before.installation && self.all && !self.dry_run;
         let returned = if ends_hold { store::recover::return_journaled(pool).await? } else { 0 };
         if returned > 0 {

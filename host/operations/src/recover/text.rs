@@ -60,7 +60,7 @@ impl RecoveryPlan {
     /// What a person says by confirming the plan.
     pub fn statement(&self) -> Option<String> {
         let since = self.evidence.known_until;
-        self.evidence.ends_hold.then(|| format!("By confirming, you state that no host has delivered since {since} except those whose journals were read."))
+        self.evidence.ends_hold.then(|| format!("By confirming, you state that no host has delivered since {since} except those whose journals were read, and that no data directory was set back with the database."))
     }
 
     /// All that a person must read besides the deliveries. No section is empty.

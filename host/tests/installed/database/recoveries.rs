@@ -22,7 +22,7 @@ async fn bank() -> anyhow::Result<SftpPartner> {
 async fn run_with(acme: &SftpPartner, row: u32) -> anyhow::Result<()> {
     add(acme, row);
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-    acme.ok("waybill partner run acme --wait --timeout 2m");
+    acme.ok("waybill partner run acme --wait --timeout 2min");
     Ok(())
 }
 
