@@ -4765,6 +4765,19 @@ BEGIN
     RETURN NULL;
 END $$;
 
+-- A recent delivery to the same destination. If a restore forgets it and no journal has it, then a journal is missing.
+CREATE FUNCTION public.earlier_delivery(own public.export_jobs) RETURNS jsonb
+    LANGUAGE plpgsql STABLE
+    SET enable_sort TO 'off'
+    AS $$
+BEGIN
+    RETURN (SELECT jsonb_build_object('attempt', attempt_id, 'at', publish_intended_at, 'key', delivery_key, 'by', claimed_by)
+            FROM (SELECT * FROM export_jobs WHERE destination_id = own.destination_id AND created_at < own.created_at
+                  ORDER BY created_at DESC LIMIT 10) AS recent
+            WHERE status = 'Completed' AND publish_intended_at IS NOT NULL LIMIT 1);
+END $$;
+REVOKE ALL ON FUNCTION earlier_delivery(own export_jobs) FROM PUBLIC;
+
 -- Accepts the loss, and lets schedules, counters and records of rows go on. It returns the destinations whose answers
 -- are read first.
 CREATE FUNCTION public.end_hold_by_journals(person text, reason text) RETURNS uuid[]
@@ -6569,11 +6582,7 @@ BEGIN
     END IF;
     RETURN jsonb_build_object(
         'own', journal_job(own), 'fence', fence, 'relatives', relatives, 'batches', batches,
-        -- If no journal has this earlier delivery, then a journal is missing.
-        'earlier', (SELECT jsonb_build_object('attempt', attempt_id, 'at', publish_intended_at, 'key', delivery_key, 'by', claimed_by)
-                    FROM (SELECT * FROM export_jobs WHERE destination_id = own.destination_id AND created_at < own.created_at
-                          ORDER BY created_at DESC LIMIT 10) AS recent
-                    WHERE status = 'Completed' AND publish_intended_at IS NOT NULL LIMIT 1))::text;
+        'earlier', earlier_delivery(own))::text;
 END $$;
 REVOKE ALL ON FUNCTION journal_entry(named uuid, fence jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION journal_entry TO waybill_worker;
@@ -6646,12 +6655,12 @@ CREATE FUNCTION public.journal_requests(journal uuid, OUT last_id bigint, OUT re
     FROM (SELECT * FROM audit WHERE id > (SELECT audit_copied_to FROM journals WHERE id = journal) ORDER BY id LIMIT 5000) AS entry
     CROSS JOIN request_line_id(entry.id, recorded_at) AS line
     CROSS JOIN CAST(CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target END AS uuid) AS subject
-    LEFT JOIN LATERAL (SELECT id, enabled FROM destinations AS one
-                       WHERE id = coalesce((SELECT destination_id FROM export_jobs WHERE id = subject), subject)
-                          OR (tenant_id, one.name) = (entry.tenant_id, target) LIMIT 1) AS destination ON true
+    LEFT JOIN destinations AS named ON named.id = coalesce(subject, (SELECT id FROM destinations WHERE (tenant_id, name) = (entry.tenant_id, target)))
     -- These two entries do not name the job that they have created.
     LEFT JOIN export_jobs AS job ON job.id = CASE WHEN action IN ('job.resend', 'destination.run_now') THEN (
-        SELECT id FROM export_jobs WHERE destination_id = destination.id AND created_at >= recorded_at AND created_by = actor ORDER BY created_at LIMIT 1) ELSE subject END
+        SELECT id FROM export_jobs WHERE destination_id = coalesce(named.id, (SELECT destination_id FROM export_jobs WHERE id = subject))
+                                     AND created_at >= recorded_at AND created_by = actor ORDER BY created_at LIMIT 1) ELSE subject END
+    LEFT JOIN destinations AS destination ON destination.id = coalesce(named.id, job.destination_id)
     -- By then the entries before it have committed, and most requests have ended.
     WHERE recorded_at < statement_timestamp() - interval '1 second'
 $_$;

@@ -100,6 +100,17 @@ END $$;
 COMMENT ON FUNCTION journal_batches IS 'The batches whose rows are in a job''s file.';
 REVOKE ALL ON FUNCTION journal_batches FROM PUBLIC;
 
+-- A plan that was made while there were few jobs would read and sort all of the destination's.
+CREATE FUNCTION earlier_delivery(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_sort = off AS $$
+BEGIN
+    RETURN (SELECT jsonb_build_object('attempt', attempt_id, 'at', publish_intended_at, 'key', delivery_key, 'by', claimed_by)
+            FROM (SELECT * FROM export_jobs WHERE destination_id = own.destination_id AND created_at < own.created_at
+                  ORDER BY created_at DESC LIMIT 10) AS recent
+            WHERE status = 'Completed' AND publish_intended_at IS NOT NULL LIMIT 1);
+END $$;
+COMMENT ON FUNCTION earlier_delivery IS 'A recent delivery to the same destination. If a restore forgets it and no journal has it, then a journal is missing.';
+REVOKE ALL ON FUNCTION earlier_delivery FROM PUBLIC;
+
 CREATE FUNCTION journal_entry(named uuid, fence jsonb) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -121,11 +132,7 @@ BEGIN
     END IF;
     RETURN jsonb_build_object(
         'own', journal_job(own), 'fence', fence, 'relatives', relatives, 'batches', batches,
-        -- If no journal has this earlier delivery, then a journal is missing.
-        'earlier', (SELECT jsonb_build_object('attempt', attempt_id, 'at', publish_intended_at, 'key', delivery_key, 'by', claimed_by)
-                    FROM (SELECT * FROM export_jobs WHERE destination_id = own.destination_id AND created_at < own.created_at
-                          ORDER BY created_at DESC LIMIT 10) AS recent
-                    WHERE status = 'Completed' AND publish_intended_at IS NOT NULL LIMIT 1))::text;
+        'earlier', earlier_delivery(own))::text;
 END $$;
 COMMENT ON FUNCTION journal_entry IS 'What a host writes to its journal at the publish fence. fence is the detail of that event.';
 REVOKE ALL ON FUNCTION journal_entry FROM PUBLIC;

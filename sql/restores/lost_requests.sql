@@ -26,12 +26,12 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     FROM (SELECT * FROM audit WHERE id > (SELECT audit_copied_to FROM journals WHERE id = journal) ORDER BY id LIMIT 5000) AS entry
     CROSS JOIN request_line_id(entry.id, recorded_at) AS line
     CROSS JOIN CAST(CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target END AS uuid) AS subject
-    LEFT JOIN LATERAL (SELECT id, enabled FROM destinations AS one
-                       WHERE id = coalesce((SELECT destination_id FROM export_jobs WHERE id = subject), subject)
-                          OR (tenant_id, one.name) = (entry.tenant_id, target) LIMIT 1) AS destination ON true
+    LEFT JOIN destinations AS named ON named.id = coalesce(subject, (SELECT id FROM destinations WHERE (tenant_id, name) = (entry.tenant_id, target)))
     -- These two entries do not name the job that they have created.
     LEFT JOIN export_jobs AS job ON job.id = CASE WHEN action IN ('job.resend', 'destination.run_now') THEN (
-        SELECT id FROM export_jobs WHERE destination_id = destination.id AND created_at >= recorded_at AND created_by = actor ORDER BY created_at LIMIT 1) ELSE subject END
+        SELECT id FROM export_jobs WHERE destination_id = coalesce(named.id, (SELECT destination_id FROM export_jobs WHERE id = subject))
+                                     AND created_at >= recorded_at AND created_by = actor ORDER BY created_at LIMIT 1) ELSE subject END
+    LEFT JOIN destinations AS destination ON destination.id = coalesce(named.id, job.destination_id)
     -- By then the entries before it have committed, and most requests have ended.
     WHERE recorded_at < statement_timestamp() - interval '1 second'
 $$;

@@ -30,6 +30,7 @@ async fn without_the_fence_a_frozen_worker_delivers_a_second_time() -> anyhow::R
         let always = mutant("intend_publish", |sql| {
             sql.replace("INSERT INTO", ", event AS (INSERT INTO")
                 .replace("RETURNING recorded_at", ") SELECT clock_timestamp()")
+                .replace("journal_entry(job_id, detail)", "journal_entry($1, $3)")
         });
         // Where the host may remove temporary files, that is a second guard.
         let mut lane = Lane::start("--publishes-whole yes --collects yes", mutated.then_some(always)).await?;
