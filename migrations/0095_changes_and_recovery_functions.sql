@@ -264,6 +264,39 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION announce_job IS 'Announces the new state of a job.';
 
+CREATE OR REPLACE FUNCTION job_conditions(job export_jobs) RETURNS jsonb
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT jsonb_strip_nulls(jsonb_build_object(
+            'now', clock_timestamp(),
+            'not_after', CASE WHEN job.replaces_job_id IS NULL OR job.standing_order_id IS NOT NULL THEN key.not_after END,
+            'deadline', key.deadline,
+            'deadline_missed', key.deadline_missed,
+            'is_asked_to_wait', destination.asked_wait_until > clock_timestamp(),
+            'rows', job.row_count,
+            'upload', public.describe_upload(key.upload_id),
+            'keeping', coalesce((destination.rules -> 'keeping') || key.carried_rules, destination.rules -> 'keeping', key.carried_rules),
+            'keyed', public.row_conditions(job, destination.rules),
+            'small', (SELECT to_jsonb(small) FROM public.small_exports AS small WHERE job_id = job.id AND version = job.version),
+            'serial', turn.serial,
+            'released_by', turn.released_by,
+            'order', CASE WHEN destination.rules ? 'in_order' THEN jsonb_build_object(
+                'serial_held', public.serial_is_held(destination.id),
+                'holds_up', EXISTS (SELECT FROM public.export_jobs
+                                    WHERE id = public.turn_holder(destination.id) AND delivery_key = job.delivery_key
+                                      AND status NOT IN ('Queued', 'Running', 'Delivering')),
+                'ahead', (SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'status', status)
+                          -- Outside a subquery, the planner would call the function, also where no order is kept.
+                          FROM public.export_jobs WHERE job.status = 'Queued' AND id = (SELECT public.job_ahead(job)))) END)
+            || public.kept_file_conditions(job)) || public.name_wait_conditions(job)
+        FROM public.deliveries AS key
+        JOIN public.destinations AS destination ON destination.id = job.destination_id
+        LEFT JOIN public.turns AS turn ON turn.original_job_id = coalesce(job.member_of, key.original_job_id)
+        WHERE key.tenant_id = job.tenant_id AND key.delivery_key = job.delivery_key);
+END $$;
+COMMENT ON FUNCTION job_conditions IS 'What applies to a job besides the terms in its row.';
+
 CREATE OR REPLACE FUNCTION disabled_by_recovery(destination uuid) RETURNS text
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT CASE WHEN detail ? 'needs_person' THEN detail ->> 'reason' END FROM audit

@@ -23,7 +23,8 @@ BEGIN
                                     WHERE id = public.turn_holder(destination.id) AND delivery_key = job.delivery_key
                                       AND status NOT IN ('Queued', 'Running', 'Delivering')),
                 'ahead', (SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'status', status)
-                          FROM public.export_jobs WHERE job.status = 'Queued' AND id = public.job_ahead(job))) END)
+                          -- Outside a subquery, the planner would call the function, also where no order is kept.
+                          FROM public.export_jobs WHERE job.status = 'Queued' AND id = (SELECT public.job_ahead(job)))) END)
             || public.kept_file_conditions(job)) || public.name_wait_conditions(job)
         FROM public.deliveries AS key
         JOIN public.destinations AS destination ON destination.id = job.destination_id

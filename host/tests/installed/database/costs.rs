@@ -70,14 +70,11 @@ async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_an
     // A plan that was made for empty tables must not read the whole backlog for each job. A session reports when it ends.
     host.stop();
     acme.until("psql $DB -c \"SELECT pid FROM pg_stat_activity WHERE usename = 'waybill_worker'\"", "(0 rows)").await?;
-    // The index by destination is read by the planner itself, for a session's first five plans.
-    let fetched = acme.count(
-        "pg_stat_user_indexes, generate_series(1, idx_tup_fetch) \
-         WHERE relname = 'export_jobs' AND indexrelname <> 'ix_export_jobs_destination'",
-    );
+    let fetched = acme.count("pg_stat_user_indexes, generate_series(1, idx_tup_fetch) WHERE relname = 'export_jobs'");
     let by_index = acme.ok("psql $DB -Atc \"SELECT indexrelname, idx_scan, idx_tup_fetch FROM pg_stat_user_indexes WHERE relname = 'export_jobs'\"").stdout;
     println!("{by_index}");
-    assert!(fetched < 30 * JOBS, "{fetched} rows of export_jobs were fetched");
+    // The journal reads the job twice, and up to ten earlier ones.
+    assert!(fetched < (30 + 12) * JOBS, "{fetched} rows of export_jobs were fetched");
     Ok(())
 }
 

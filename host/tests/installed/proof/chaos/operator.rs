@@ -66,13 +66,17 @@ pub async fn recover(world: &World, dice: &mut StdRng, has_lost_a_journal: bool)
     });
     let applied = applied.await?;
     println!("       {}", text(&applied["sentence"]));
-    anyhow::ensure!(applied["ends_hold"] == !has_lost_a_journal, "{applied:#}");
+    // During the hold, a client may replace a job whose forgotten replacement then cannot return.
+    let is_in_the_way = |one: &Value| text(&one["obstacle"]).contains("other jobs of its delivery");
+    let mut refused = applied["deliveries"].as_array().unwrap().iter().filter(|one| one["obstacle"].is_string());
+    let must_ask = has_lost_a_journal || refused.any(is_in_the_way);
+    anyhow::ensure!(applied["ends_hold"] == !must_ask, "{applied:#}");
     // This person no longer wants the cancellations and edits of the lost time.
     for name in applied["disabled"].as_array().unwrap() {
         world.acme.ok(&format!("waybill destination enable {} --reason recovered", text(name)));
     }
     world.sets.commits_were_lost();
-    if has_lost_a_journal { accept_loss(world, dice).await } else { world.give_standing_orders().await }
+    if must_ask { accept_loss(world, dice).await } else { world.give_standing_orders().await }
 }
 
 /// Asks the partner about what no journal has.
