@@ -135,7 +135,9 @@ impl World {
                 }
             }
             // The file's record was begun anew in the lost time. The operator has skipped only the rows that the partner has.
-            None if recommended.advice.contains("send only those in a new job") => self.write_off(job).await?,
+            None if recommended.advice.contains("send only those in a new job") => {
+                self.db.decide("give-up", id, "")?.says(0, &[]);
+            }
             other => bail!("the operator cannot follow {other:?}"),
         }
         Ok(())
