@@ -64,7 +64,7 @@ chaos: ## Three hosts under random clients and faults, with SEED=1 for MINUTES=2
 	@CHAOS_SEED=$(or $(SEED),1) CHAOS_MINUTES=$(or $(MINUTES),20) tests/long.sh proof::chaos::
 
 fuzz: ## Our parsers and the readers of answers on random input, each for MINUTES=1, from a new SEED.
-	@FUZZ_SEED=$(or $(SEED),$$SRANDOM) FUZZ_SECONDS=$$((60 * $(or $(MINUTES),1))) tests/long.sh $(addprefix -p ,waybill-tests waybill-remote waybill-source pain002-answers x12-answers csv-answers) fuzz::
+	@FUZZ_SEED=$(or $(SEED),$$SRANDOM) FUZZ_SECONDS=$$((60 * $(or $(MINUTES),1))) tests/long.sh $(addprefix -p ,waybill-tests waybill-remote waybill-source pain002-answers x12-answers csv-answers json-answers xml-answers fixed-width-answers) fuzz::
 
 mysql-check: ## The tests that use MariaDB, with conda-forge's MySQL in its place.
 	@programs=$$(tests/setup.sh mysql); TEST_MYSQL=$$programs tests/long.sh mysql

@@ -22,7 +22,8 @@ if [ "$(nice)" -lt 15 ]; then renice --priority 15 --pid $$ >/dev/null; fi
 
 # The plugins' own tests, compiled for this machine.
 test_plugins() {
-    cargo test --quiet -p waybill-guest -p '*-builder' -p '*-destination' -p csv-answers -p pain002-answers -p x12-answers </dev/null
+    cargo test --quiet -p waybill-guest -p '*-builder' -p '*-destination' -p csv-answers -p pain002-answers -p x12-answers \
+        -p json-answers -p xml-answers -p fixed-width-answers </dev/null
 }
 
 # nextest runs no documentation tests.

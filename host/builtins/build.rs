@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// What the plugins are made from, relative to the repository.
-const SOURCES: [&str; 16] = [
+const SOURCES: [&str; 20] = [
     "Cargo.lock",
     "wit",
     "plugins/build.sh",
@@ -23,6 +23,10 @@ const SOURCES: [&str; 16] = [
     "plugins/pain002-answers",
     "plugins/x12-answers",
     "plugins/csv-answers",
+    "plugins/answer-fields",
+    "plugins/json-answers",
+    "plugins/xml-answers",
+    "plugins/fixed-width-answers",
 ];
 
 /// Settings for the host's build, which mean nothing or the wrong thing for WebAssembly.

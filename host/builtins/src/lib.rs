@@ -26,7 +26,7 @@ macro_rules! builtin {
 
 const CSV: Builtin = builtin!("csv", "builder", "CSV, with any delimiter and encoding");
 
-pub static ALL: [Builtin; 13] = [
+pub static ALL: [Builtin; 16] = [
     CSV,
     builtin!("fixed-width", "builder", "fixed-width records, with header and trailer"),
     builtin!("json-lines", "builder", "one JSON object a line"),
@@ -38,8 +38,11 @@ pub static ALL: [Builtin; 13] = [
     builtin!("sftp", "destination", "a file and its done-file, to SFTP, a directory or a bucket"),
     builtin!("https", "destination", "a file in one PUT or POST to an API, raw or as a form"),
     builtin!("pain002", "answers", "a bank's status report on payments, ISO 20022 pain.002"),
-    builtin!("x12", "answers", "the X12 acknowledgments TA1, 997 and 999"),
+    builtin!("x12", "answers", "the X12 acknowledgments TA1, 997 and 999, and the advice 824"),
     builtin!("csv", "answers", "CSV with a result in each line"),
+    builtin!("json", "answers", "JSON or JSON lines, with results at the paths that you name"),
+    builtin!("xml", "answers", "XML with results at the paths that you name, such as camt.054"),
+    builtin!("fixed-width", "answers", "fixed-width records of several types, such as NACHA returns"),
 ];
 
 /// Finds a builder or a destination plugin.

@@ -3,6 +3,8 @@
 //! | setting | meaning | default |
 //! | --- | --- | --- |
 //! | `row_columns` | the columns with the row's key, in the order of `row_key` and separated by commas | each line is about a whole file |
+//! | `line_column` | the column with the number of our line, which counts where a line has no key | none |
+//! | `by_position` | `yes` or `no`: the table has a line for each of our rows, in their order | `no` |
 //! | `result_column` | the column with the partner's word for the result | the file lists only refused rows |
 //! | `reason_columns` | the columns that say why, separated by commas | none |
 //! | `delivery_column` | the column that names our file | the answer's name or the row's key does that |
@@ -10,13 +12,20 @@
 //! | `delimiter` | one ASCII character, or `tab` | the most frequent of comma, semicolon, tab and vertical bar in the first line |
 //! | `quotes` | `yes` or `no`: a quotation mark at the start of a field begins a quoted field | it does, unless the field would then have whole lines of the table in it |
 //! | `skip_lines` | the number of lines before the table, without blank ones | `0` |
-//! | `ends_with_line_break` | `yes` or `no`: a file whose last line has no line break is cut off | `yes` for a list of refused rows, otherwise `no` |
+//! | `trailer` | the first fields of the lines after the table, separated by commas. The last one must end the file | none |
+//! | `total_count`, `accepted_count`, `refused_count` | the text before the partner's count, in a skipped line or a trailer. `T:3` is the third field of the trailer `T` | none |
+//! | `ends_with_line_break` | `yes` or `no`: a file whose last line has no line break is cut off | `yes` for a list of refused rows without a trailer, otherwise `no` |
 
 use waybill_guest::answers::{Meaning, Settings, Verdict};
 use waybill_guest::{Declaration, Failure};
 
+use crate::summary::COUNTS;
+
 pub struct Options {
     pub row_columns: Vec<String>,
+    pub line_column: Option<String>,
+    pub by_position: bool,
+    pub trailers: Vec<String>,
     pub result_column: Option<String>,
     pub reason_columns: Vec<String>,
     pub delivery_column: Option<String>,
@@ -29,9 +38,18 @@ pub struct Options {
 
 impl Options {
     pub fn declared() -> Vec<Declaration> {
-        let texts = ["row_columns", "result_column", "reason_columns", "delivery_column", "delimiter"];
+        let texts = [
+            "row_columns",
+            "result_column",
+            "reason_columns",
+            "delivery_column",
+            "delimiter",
+            "line_column",
+            "trailer",
+        ];
         let mut all = Vec::from(texts.map(Declaration::text));
-        all.extend(["header", "quotes", "ends_with_line_break"].map(Declaration::flag));
+        all.extend(COUNTS.map(|(setting, _)| Declaration::text(setting)));
+        all.extend(["by_position", "header", "quotes", "ends_with_line_break"].map(Declaration::flag));
         all.push(Declaration::number("skip_lines"));
         all
     }
@@ -50,10 +68,16 @@ impl Options {
             }
         };
         let result_column = columns("result_column", &[])?.pop();
+        let trailers = settings.setting_or("trailer", "").split(',').map(str::trim).filter(|name| !name.is_empty());
+        let trailers: Vec<_> = trailers.map(str::to_owned).collect();
         // In a list of refused rows, a key that is cut off would refuse another row.
-        let ends_with_line_break = settings.yes_or_no("ends_with_line_break", result_column.is_none())?;
+        let ends_with_line_break =
+            settings.yes_or_no("ends_with_line_break", result_column.is_none() && trailers.is_empty())?;
         let options = Self {
             row_columns: columns("row_columns", &[',', '\n'])?,
+            line_column: columns("line_column", &[])?.pop(),
+            by_position: settings.yes_or_no("by_position", false)?,
+            trailers,
             result_column,
             reason_columns: columns("reason_columns", &[',', '\n'])?,
             delivery_column: columns("delivery_column", &[])?.pop(),
@@ -63,10 +87,16 @@ impl Options {
             skip_lines: settings.parsed("skip_lines")?.unwrap_or(0),
             ends_with_line_break,
         };
-        if options.result_column.is_none() && (options.row_columns.is_empty() || !header) {
+        let quotes_rows = !options.row_columns.is_empty() || options.line_column.is_some();
+        if options.by_position && quotes_rows {
+            return Err(Failure::Invalid(
+                "the setting \"by_position\" cannot stand together with `row_columns` or `line_column`".to_owned(),
+            ));
+        }
+        if options.result_column.is_none() && (!quotes_rows || !header) {
             return Err(Failure::Invalid(
                 "the setting \"result_column\" is missing: set it under [answers.options]. Only a list of refused rows, with a \
-                 header and with `row_columns`, can do without"
+                 header and with `row_columns` or `line_column`, can do without"
                     .to_owned(),
             ));
         }

@@ -36,11 +36,8 @@ pub struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
+    /// `answer` stands at the table's first line.
     pub fn new(answer: &'a mut Answer, options: &Options) -> Result<Self, Failure> {
-        answer.skip_byte_order_mark()?;
-        for _ in 0..options.skip_lines {
-            answer.next_line()?;
-        }
         let delimiter = match options.delimiter {
             Some(delimiter) => delimiter,
             None => guess_delimiter(answer.fill_buf()?),

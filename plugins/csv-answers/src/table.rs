@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use waybill_guest::Failure;
-use waybill_guest::answers::{Escaping, Finding, Word};
+use waybill_guest::answers::{Escaping, Finding, RowNumber, Statement, Word};
 
 use crate::options::{Options, column_index};
 use crate::records::Record;
 
-const WITHOUT_LINE_BREAK: &str =
+pub const WITHOUT_LINE_BREAK: &str =
     "ask the partner for all of it, or set ends_with_line_break = \"no\" if their files end without one";
 
 /// So many different words for results are remembered, in order to tell whether the last one is cut off.
@@ -23,6 +23,7 @@ enum Code {
 
 pub struct Table {
     key: Vec<usize>,
+    line: Option<usize>,
     code: Code,
     reasons: Vec<usize>,
     delivery: Option<usize>,
@@ -46,14 +47,20 @@ impl Table {
             names.iter().map(|name| find(setting, name, headers)).collect::<Result<Vec<_>, _>>()
         };
         let key = all("row_columns", &options.row_columns)?;
+        let line = all("line_column", options.line_column.as_slice())?.pop();
         let code = if let Some(name) = &options.result_column {
             Code::Column(find("result_column", name, headers)?)
         } else {
-            let header = key.first().and_then(|index| first.fields.get(*index)).filter(|word| !word.is_blank());
+            let header = key
+                .first()
+                .or(line.as_ref())
+                .and_then(|index| first.fields.get(*index))
+                .filter(|word| !word.is_blank());
             Code::Header(header.ok_or("the first of \"row_columns\" has no header")?.clone())
         };
         Ok(Self {
             key,
+            line,
             code,
             reasons: all("reason_columns", &options.reason_columns)?,
             delivery: all("delivery_column", options.delivery_column.as_slice())?.pop(),
@@ -64,7 +71,11 @@ impl Table {
         })
     }
 
-    pub fn finding(&mut self, record: &Record) -> Result<Finding, Failure> {
+    pub fn delivery<'a>(&self, record: &'a Record) -> Option<&'a Word> {
+        record.fields.get(self.delivery?)
+    }
+
+    pub fn statement(&mut self, record: &Record) -> Result<Statement, Failure> {
         self.check_end(record)?;
         let field = |index: usize, what: &str| {
             let word = record.fields.get(index).filter(|word| !word.is_blank());
@@ -82,7 +93,13 @@ impl Table {
             Code::Column(index) => field(*index, "the result")?,
             Code::Header(word) => word,
         };
-        let key = self.key.iter().map(|index| field(*index, "the row's key")).collect::<Result<Vec<_>, _>>()?;
+        let key = self.key.iter().map(|index| field(*index, "the row's key")).collect::<Result<Vec<_>, _>>();
+        let (key, row) = match self.line {
+            Some(index) if self.key.is_empty() || key.is_err() => {
+                (Vec::new(), Some(RowNumber::Line(field(index, "the number of our line")?.span())))
+            }
+            _ => (key?, None),
+        };
         let mut finding = if key.is_empty() { Finding::file(code) } else { Finding::row(key, code) };
         if let Some(index) = self.delivery {
             finding = finding.of(field(index, "the word that names our file")?);
@@ -92,7 +109,7 @@ impl Table {
         }
         let reasons = self.reasons.iter().filter_map(|index| record.fields.get(*index)).chain(beyond);
         let escaping = if record.has_doubled_quotes { Escaping::DoubledQuotes } else { Escaping::Plain };
-        Ok(reasons.fold(finding, Finding::because).escaped(escaping))
+        Ok(Statement { row, ..reasons.fold(finding, Finding::because).escaped(escaping).into() })
     }
 
     /// Fails on a last line that shows signs of being cut off.

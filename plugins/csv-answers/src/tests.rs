@@ -89,3 +89,41 @@ fn a_stray_quote_hides_no_lines() {
     assert_eq!(with("no"), "row 1: error refused | row 2: error refused | row 3: error refused");
     assert_eq!(with("yes"), "row 1: error refused");
 }
+
+#[test]
+fn a_line_without_a_key_has_its_number_or_its_position() {
+    let file = "line,id,status\n2,A,ok\n3,,error\n";
+    assert_eq!(
+        read(file, &[RESULTS, &[("line_column", "line")]].concat()),
+        "row A: ok accepted | line 3: error refused"
+    );
+    assert_eq!(
+        read(file, &[("result_column", "status"), ("by_position", "yes")]),
+        "position 1 of 2: ok accepted | position 2 of 2: error refused"
+    );
+}
+
+#[test]
+fn trailers_must_end_the_file() {
+    let settings = [RESULTS, &[("trailer", "SUM, END"), ("total_count", "END:3"), ("refused_count", "SUM")]].concat();
+    assert_eq!(
+        read("id,status\n1,error\nSUM,1\nEND,x,4", &settings),
+        "row 1: error refused | counts 4 | counts 1 refused"
+    );
+    assert!(read("id,status\n1,error\nSUM,1\n", &settings).contains("cut off before its trailer"));
+    assert!(read("id,status\nSUM,1\n1,error\nEND,x,4", &settings).contains("line 3 follows a trailer"));
+}
+
+#[test]
+fn a_summary_needs_no_table_if_its_counts_leave_no_refusal() {
+    let settings =
+        [RESULTS, &[("skip_lines", "3"), ("total_count", "Records"), ("accepted_count", "Records taken")]].concat();
+    let summary = |taken| format!("Summary:\r\n\tRecords\t\t3\r\n\tRecords taken\t\t{taken}\r\n\r\n");
+    assert_eq!(read(&summary(3), &settings), "counts 3 | counts 3 accepted");
+    assert!(read(&summary(2), &settings).contains("the file has no table"));
+    assert!(read("Try again later\n", &settings).contains("has the number for the setting \"total_count\""));
+    assert_eq!(
+        read(&(summary(2) + "id\tstatus\n1\terror\n"), &settings),
+        "row 1: error refused | counts 3 | counts 2 accepted"
+    );
+}

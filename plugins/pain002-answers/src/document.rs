@@ -2,13 +2,14 @@
 //!
 //! Elements are known by their place and their local name, so any version, prefix or envelope is read alike.
 
+use answer_fields::text::Text;
+use answer_fields::tree::check_depth;
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
 use waybill_guest::Failure;
 use waybill_guest::answers::{Answer, FileKind, Findings};
 
 use crate::report::{Field, Level, Options, Report};
-use crate::text::Text;
 
 /// What an open element is.
 #[derive(Clone, Copy)]
@@ -103,9 +104,10 @@ impl Walk {
                 if matches!(element, Element::Envelope) {
                     self.note_namespaces(tag);
                     if matches!(tag.local_name().as_ref(), b"RtrInf" | b"RtrRsnInf") {
-                        return Err("the bank returns a payment here, in a message that is no pain.002: look the payment up in the file, and have its row resent if it is to be paid again".into());
+                        return Err("the bank returns a payment here, in a message that is no pain.002: look the payment up in the file, and have its row resent if it is to be paid again; the reader `xml` can read such returns".into());
                     }
                 }
+                check_depth(self.open.len())?;
                 self.open.push(element);
             }
             (Event::End(_), _) => match self.open.pop() {

@@ -5,7 +5,7 @@
 //! | `row_id` | which id of a payment is the row's key: `end_to_end` (`OrgnlEndToEndId`) or `instruction` (`OrgnlInstrId`) | `end_to_end` |
 //! | `one_block` | `yes` or `no`: each of our files has only one `PmtInf`, so that its status is the file's | `no` |
 //!
-//! `document` walks the XML, `text` keeps the words of its elements, and `report` decides which findings they make.
+//! `document` walks the XML, and `report` decides which findings they make.
 //! `counts` chooses among the bank's counts of payments.
 
 mod counts;
@@ -15,7 +15,6 @@ mod fuzz;
 mod report;
 #[cfg(test)]
 mod tests;
-mod text;
 
 use waybill_guest::answers::{Answer, AnswerReader, FileKind, Findings, Meaning, Settings, Verdict};
 use waybill_guest::{Declaration, Failure};
@@ -33,6 +32,8 @@ impl AnswerReader for Pain002 {
         Options::read(settings)?;
         Ok(Meaning::list(&[
             (Verdict::Received, &["RCVD", "RCVC", "ACTC", "PDNG", "PATC"]),
+            // A verification of the payee comes before the decision to pay.
+            (Verdict::Received, &["RVNM", "RVMC", "RVNA", "RVCM", "RVNC"]),
             (Verdict::Accepted, &["ACCP", "ACSP", "ACSC", "ACCC", "ACWC", "ACWP", "ACFC"]),
             (Verdict::PartlyAccepted, &["PART"]),
             (Verdict::Refused, &["RJCT", "CANC"]),

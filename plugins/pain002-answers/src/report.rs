@@ -2,11 +2,14 @@
 //!
 //! A payment is reported as soon as its element ends, so a report of any length needs the same memory.
 
+use answer_fields::text::{MOST_PIECES, Piece, Text, complete};
 use waybill_guest::Failure;
-use waybill_guest::answers::{Count, Escaping, Finding, Findings, Settings, Word};
+use waybill_guest::answers::{self, Count, Escaping, Finding, Findings, Settings, Word};
 
 use crate::counts::{BlockCounts, StatusCount, is_acceptance, number};
-use crate::text::{MOST_PIECES, Piece, Text, complete};
+
+/// The bank has changed a payment, or the payee's name does not match, nearly matches or could not be checked.
+const NOTICES: [&str; 5] = ["ACWC", "RVNM", "RVMC", "RVNA", "RVCM"];
 
 #[derive(Clone, Copy)]
 pub struct Options {
@@ -161,7 +164,7 @@ impl Report {
         self.report_counts(findings)?;
         let whole = self.held.as_ref().unwrap_or(&self.file);
         match &whole.status {
-            Some(status) => self.report(Finding::file(&status.word), None, &whole.reasons, findings),
+            Some(status) => self.report(Finding::file(&status.word), status, None, &whole.reasons, findings),
             None if self.has_findings => Ok(()),
             None => Err("the report gives no status, of the file or of any part of it: ask the bank".into()),
         }
@@ -183,15 +186,16 @@ impl Report {
         for count in self.file.count.as_ref().or(of_block).map(Count::total).into_iter().chain(by_status) {
             let delivery = self.delivery()?;
             findings.count(Count {
-                escaping: delivery.escaping().unwrap_or(Escaping::Plain),
-                ..count.of(&delivery.word)
+                escaping: delivery.and_then(Piece::escaping).unwrap_or(Escaping::Plain),
+                delivery: delivery.map(|id| id.word.trim().span()),
+                ..count
             })?;
         }
         Ok(())
     }
 
     fn is_the_only_block(&self, id: &str) -> Result<bool, Failure> {
-        Ok(self.options.one_block || self.delivery()?.word.text() == id)
+        Ok(self.options.one_block || self.delivery()?.is_some_and(|delivery| delivery.word.text() == id))
     }
 
     /// True if this block's status is the file's, unless the report has another block.
@@ -219,7 +223,7 @@ impl Report {
             return if is_as_above { Ok(()) } else { Err(why.into()) };
         };
         let reasons = if payment.reasons.is_empty() && is_as_above { &above.reasons } else { &payment.reasons };
-        self.report(Finding::row([&id.word], &status.word), Some(id), reasons, findings)?;
+        self.report(Finding::row([&id.word], &status.word), status, Some(id), reasons, findings)?;
         self.block.listed += 1;
         self.listed_payments += 1;
         self.has_findings = true;
@@ -266,21 +270,29 @@ impl Report {
             return Ok(());
         }
         self.has_findings = true;
-        self.report(Finding::group(&id.word, &status.word), Some(id), &block.reasons, findings)
+        self.report(Finding::group(&id.word, &status.word), status, Some(id), &block.reasons, findings)
     }
 
     fn report(
         &self,
         finding: Finding,
+        status: &Piece,
         id: Option<&Piece>,
         reasons: &[Piece],
         findings: &mut Findings,
     ) -> Result<(), Failure> {
         let delivery = self.delivery()?;
-        findings.report(complete(finding.of(&delivery.word), &[delivery, id.unwrap_or(delivery)], reasons)?)
+        let finding = Finding { delivery: delivery.map(|id| id.word.trim().span()), ..finding };
+        let finding = complete(finding, &delivery.into_iter().chain(id).collect::<Vec<_>>(), reasons)?;
+        let is_notice = NOTICES.iter().any(|code| status.word.is(code));
+        findings.report_statement(answers::Statement { is_notice, ..finding.into() })
     }
 
-    fn delivery(&self) -> Result<&Piece, Failure> {
-        self.file.id.as_ref().ok_or_else(|| "the report does not name our file in OrgnlMsgId".into())
+    /// A bank that cannot parse our file refuses it without its id.
+    fn delivery(&self) -> Result<Option<&Piece>, Failure> {
+        if self.file.id.is_none() && !self.file.is_refused() {
+            return Err("the report does not name our file in OrgnlMsgId".into());
+        }
+        Ok(self.file.id.as_ref())
     }
 }

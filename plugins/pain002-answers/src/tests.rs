@@ -148,3 +148,18 @@ fn each_payment_is_in_one_count() {
         );
     }
 }
+
+#[test]
+fn a_change_or_a_doubted_payee_is_a_notice() {
+    assert_eq!(
+        read(&report("", &[("B", "", "1=ACWC 2=RVNM 3=RCVC")]), &[]),
+        "M row 1: ACWC accepted with a notice | M row 2: RVNM received with a notice | M row 3: RCVC received"
+    );
+}
+
+#[test]
+fn only_a_refusal_may_lack_the_id_of_our_file() {
+    let without_id = |status| read(&report(status, &[]).replace("<OrgnlMsgId>M</OrgnlMsgId>", ""), &[]);
+    assert_eq!(without_id("RJCT"), "file: RJCT refused");
+    assert!(without_id("ACCP").contains("does not name our file"));
+}

@@ -6,7 +6,7 @@ use waybill_guest::answers::{Count, Finding, Findings, Settings, Word};
 use crate::segments::Segment;
 
 /// A finding has room for eight reasons, of which one is the segment with the result.
-const MOST_ERRORS: usize = 7;
+pub const MOST_ERRORS: usize = 7;
 
 /// What one of our transaction sets is.
 #[derive(Clone, Copy)]

@@ -4,6 +4,7 @@ use waybill_guest::Failure;
 use waybill_guest::answers::{Answer, FileKind, Findings};
 
 use crate::acknowledgment::{Acknowledgment, Sets, of_interchange};
+use crate::advice::{Advice, RowPlace};
 use crate::segments::{Segment, Segments};
 
 /// The innermost envelope that is open.
@@ -12,6 +13,7 @@ enum Within {
     Interchange,
     Group,
     Acknowledgment(Acknowledgment),
+    Advice(Box<Advice>),
     OtherSet,
 }
 
@@ -20,11 +22,17 @@ impl Within {
         match self {
             Self::Nothing | Self::Interchange => "IEA",
             Self::Group => "GE",
-            Self::Acknowledgment(_) | Self::OtherSet => "SE",
+            Self::Acknowledgment(_) | Self::Advice(_) | Self::OtherSet => "SE",
         }
     }
 
-    fn after(self, segment: &Segment, sets: Sets, findings: &mut Findings) -> Result<Self, Failure> {
+    fn after(
+        self,
+        segment: &Segment,
+        sets: Sets,
+        advice: Option<&RowPlace>,
+        findings: &mut Findings,
+    ) -> Result<Self, Failure> {
         let trailer = self.trailer();
         let misplaced = || format!("the trailer {trailer} is missing, or this segment is out of place").into();
         Ok(match (self, segment.id.as_str()) {
@@ -34,11 +42,18 @@ impl Within {
                 Self::Interchange
             }
             (Self::Interchange, "GS") | (Self::OtherSet, "SE") => Self::Group,
-            (Self::Group, "GE") => Self::Interchange,
+            (Self::Group, "GE") | (Self::Interchange, "ISB" | "ISE") => Self::Interchange,
             (Self::Group, "ST") if ["997", "999"].contains(&segment.text(1).as_str()) => {
                 Self::Acknowledgment(Acknowledgment::new(sets))
             }
-            (Self::Group, "ST") => Self::OtherSet,
+            (Self::Group, "ST") => match advice {
+                Some(rows) if segment.text(1) == "824" => Self::Advice(Box::new(Advice::new(sets, rows.clone()))),
+                _ => Self::OtherSet,
+            },
+            (Self::Advice(advice), "SE") => {
+                advice.finish(findings)?;
+                Self::Group
+            }
             (Self::Acknowledgment(acknowledgment), "SE") => {
                 acknowledgment.finish()?;
                 Self::Group
@@ -50,8 +65,12 @@ impl Within {
                 acknowledgment.take(segment, findings)?;
                 Self::Acknowledgment(acknowledgment)
             }
+            (Self::Advice(mut advice), _) => {
+                advice.take(segment, findings)?;
+                Self::Advice(advice)
+            }
             (Self::OtherSet, _) if is_rejection(segment) => {
-                return Err("the partner rejects something here, in an 824 or a 277, which this reader does not read: look it up in the file, and release its rows if they are to leave again".into());
+                return Err("the partner rejects something here, in an 824 or a 277, which is not read: for an 824, set \"advice\" under [answers.options]; otherwise look it up in the file, and release its rows if they are to leave again".into());
             }
             (Self::OtherSet, _) => Self::OtherSet,
         })
@@ -70,7 +89,12 @@ fn is_rejection(segment: &Segment) -> bool {
     }
 }
 
-pub fn read(answer: &mut Answer, sets: Sets, findings: &mut Findings) -> Result<FileKind, Failure> {
+pub fn read(
+    answer: &mut Answer,
+    sets: Sets,
+    advice: Option<&RowPlace>,
+    findings: &mut Findings,
+) -> Result<FileKind, Failure> {
     answer.skip_byte_order_mark()?;
     let mut segments = Segments::new(answer);
     let (mut kind, mut number) = (FileKind::Other, 0_u64);
@@ -85,10 +109,15 @@ pub fn read(answer: &mut Answer, sets: Sets, findings: &mut Findings) -> Result<
                 );
             };
             number += 1;
-            if matches!((&within, segment.id.as_str()), (Within::Acknowledgment(_), _) | (Within::Interchange, "TA1")) {
+            if matches!(
+                (&within, segment.id.as_str()),
+                (Within::Acknowledgment(_) | Within::Advice(_), _) | (Within::Interchange, "TA1")
+            ) {
                 kind = FileKind::Answer;
             }
-            within = within.after(&segment, sets, findings).map_err(|why| why.about(&format!("segment {number}")))?;
+            within = within
+                .after(&segment, sets, advice, findings)
+                .map_err(|why| why.about(&format!("segment {number}")))?;
         }
     }
     if number == 0 { Err("the file is empty: ask the partner for the acknowledgment".into()) } else { Ok(kind) }

@@ -9,6 +9,7 @@ use waybill_guest::answers::{Answer, Word};
 const MOST_SEGMENT_BYTES: usize = 1 << 20;
 const ISA_ELEMENTS: usize = 16;
 
+#[derive(Clone)]
 pub struct Segment {
     /// All of it, without its terminator.
     pub whole: Word,
@@ -27,20 +28,16 @@ impl Segment {
     /// An element that a finding points to.
     pub fn word(&self, index: usize) -> Result<Word, Failure> {
         let id = &self.id;
-        match self.elements.get(index).map(Word::trim).filter(|word| !word.is_blank()) {
-            None => Err(format!("{id}{index:02} is missing").into()),
-            Some(word) if word.bytes().iter().copied().any(is_line_break) => {
-                Err(format!("a line break splits {id}{index:02}: ask the partner not to wrap lines").into())
-            }
-            Some(word) => Ok(word),
-        }
+        let word = self.elements.get(index).map(Word::trim).filter(|word| !word.is_blank());
+        word.ok_or_else(|| format!("{id}{index:02} is missing").into())
     }
 
     /// A control number without its leading zeros, so that an interchange's and a group's are written alike.
     pub fn control_number(&self, index: usize) -> Result<Word, Failure> {
         let word = self.word(index)?;
         let length = word.bytes().len();
-        let zeros = word.bytes().iter().take(length - 1).take_while(|byte| **byte == b'0').count();
+        let zeros =
+            word.bytes().iter().take(length - 1).take_while(|byte| **byte == b'0' || is_line_break(**byte)).count();
         Ok(word.slice(zeros..length))
     }
 }
@@ -70,7 +67,14 @@ impl<'a> Segments<'a> {
         }
         // The last element is one character, the separator of components, and the terminator follows it.
         self.next_byte_but(is_line_break)?;
-        let terminator = self.next_byte_but(|_| false)?.ok_or("the ISA segment is cut off")?;
+        let mut terminator = self.next_byte_but(|_| false)?.ok_or("the ISA segment is cut off")?;
+        // A line break is the terminator if a segment follows it. Otherwise the line was wrapped here.
+        while is_line_break(terminator) {
+            let next = self.answer.fill_buf()?.first().copied();
+            let Some(next) = next.filter(|byte| !byte.is_ascii_alphanumeric() && !b" \t".contains(byte)) else { break };
+            terminator = next;
+            self.answer.consume(1);
+        }
         if terminator == separator || [separator, terminator].iter().any(u8::is_ascii_alphanumeric) {
             return Err("the ISA segment does not declare its separators".into());
         }

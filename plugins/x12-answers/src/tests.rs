@@ -64,7 +64,6 @@ fn what_is_cut_off_or_contradicts_itself_fails() {
     }
     let contradicted = PARTLY_ACCEPTED.replace("AK5*R", "AK5*E").replace("AK9*P", "AK9*A");
     assert!(read(&contradicted, &[]).contains("counts fewer accepted sets"));
-    assert!(read(&PARTLY_ACCEPTED.replace("HC*17", "HC*1\n7"), &[]).contains("a line break splits AK102"));
 }
 
 #[test]
@@ -86,4 +85,33 @@ fn a_rejection_in_another_transaction_set_needs_a_person() {
 fn the_count_of_accepted_sets_is_read() {
     assert!(read(&REFUSED.replace("AK9*R", "AK9*P"), &[]).ends_with("18 file: R refused (AK9*P*1*1*0)"));
     assert!(read(PARTLY_ACCEPTED, &[("sets", "rows")]).ends_with("17 counts 1 P"));
+}
+
+#[test]
+fn lines_may_be_wrapped_at_any_width() {
+    let file = [PARTLY_ACCEPTED, TA1].concat();
+    let one_line = file.replace('\n', "").replace("~GS", "~ISB*1~ISE*260402*0915~GS");
+    for width in 1..=132 {
+        let wrapped = one_line.as_bytes().chunks(width).collect::<Vec<_>>().join(&b"\r\n"[..]);
+        assert_eq!(read(&String::from_utf8(wrapped).unwrap(), &[]), read(&file, &[]), "{width}");
+    }
+}
+
+#[test]
+fn an_824_judges_groups_sets_and_items() {
+    let envelope = REFUSED.split("ST*999").next().unwrap();
+    for (advice, loops, expected) in [
+        ("rows", "OTI*TR*IV*R-7~TED*848*No order", "row R-7: TR refused (TED*848*No order)"),
+        ("rows", "OTI*TE*IV*R-7*****018*0001", "18 row R-7: TE accepted with a notice"),
+        ("rows", "OTI*TR*TN*NA*****18*0001", "18 group 0001: TR refused"),
+        ("sets", "OTI*GR*TN*X*****18", "18 file: GR refused"),
+        ("sets", "OTI*IA*IX*1*****18*0001~OTI*IR*IX*2*****18*0001", "18 group 0001: IR refused"),
+        ("REF*EJ", "OTI*BP*BT*B~OTI*IR*IX*NA~REF*F8*1~REF*EJ*7", "row 7: IR refused"),
+        ("REF*EJ", "OTI*TP*TN*S~OTI*IA*IX*NA~REF*EJ*7", "row 7: IA accepted | group S: TP partly accepted"),
+        ("REF*XX", "OTI*IR*IX*NA~REF*EJ*7", "group NA: IR refused"),
+        ("rows", "N1*41", "fails: segment 6: the 824 ends without a result, OTI"),
+    ] {
+        let file = format!("{envelope}ST*824*1~BGN*11*1~{loops}~SE*9*1~GE*1*1~IEA*1*1~");
+        assert_eq!(read(&file, &[("advice", advice)]), expected);
+    }
 }

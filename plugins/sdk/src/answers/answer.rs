@@ -1,6 +1,8 @@
 //! The answer as a buffered reader that knows its place.
 
+use std::cell::OnceCell;
 use std::io::{self, BufRead, Read};
+use std::rc::Rc;
 
 use super::Word;
 use crate::Failure;
@@ -11,7 +13,7 @@ const CHUNK: u32 = 256 << 10;
 const MOST_LINE_BYTES: u64 = 1 << 20;
 
 /// Gives at most so many bytes from an offset: the host's `input`, or a test's bytes.
-type Source = Box<dyn Fn(u64, u32) -> Result<Vec<u8>, Failure>>;
+type Source = Rc<dyn Fn(u64, u32) -> Result<Vec<u8>, Failure>>;
 
 /// The partner's file, decrypted and unpacked. It is read from front to back, and only a chunk of it is in memory.
 ///
@@ -25,12 +27,18 @@ pub struct Answer {
     consumed: usize,
     position: u64,
     line_number: u64,
-    failed: Option<Failure>,
+    failed: Rc<OnceCell<Failure>>,
 }
 
 impl Answer {
     pub(super) fn new(name: String, size: u64, source: Source) -> Self {
-        Self { name, size, source, chunk: Vec::new(), consumed: 0, position: 0, line_number: 0, failed: None }
+        Self { name, size, source, chunk: Vec::new(), consumed: 0, position: 0, line_number: 0, failed: Rc::default() }
+    }
+
+    /// The same file from its start, with a place of its own. With it a reader looks ahead, and needs to keep nothing.
+    #[must_use]
+    pub fn reopen(&self) -> Self {
+        Self { failed: Rc::clone(&self.failed), ..Self::new(self.name.clone(), self.size, Rc::clone(&self.source)) }
     }
 
     /// Its name at the partner.
@@ -85,7 +93,7 @@ impl Answer {
 
     /// The first failure that the host answered, if there was one.
     pub(super) fn into_failure(self) -> Option<Failure> {
-        self.failed
+        self.failed.get().cloned()
     }
 }
 
@@ -93,7 +101,7 @@ impl BufRead for Answer {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         if self.consumed == self.chunk.len() && self.position < self.size {
             self.chunk = (self.source)(self.position, CHUNK).inspect_err(|failure| {
-                self.failed.get_or_insert_with(|| failure.clone());
+                self.failed.get_or_init(|| failure.clone());
             })?;
             self.consumed = 0;
         }

@@ -1,6 +1,6 @@
 //! Makes findings from words, and hands them to the host in batches.
 
-use super::{Count, Escaping, Finding, Meaning, Subject, Verdict, Word};
+use super::{Count, Escaping, Finding, Meaning, Notation, Span, Statement, Subject, Verdict, Word};
 use crate::Failure;
 
 /// Findings that go to the host in one call.
@@ -8,38 +8,61 @@ const BATCH: usize = 1024;
 const MOST_REASONS: usize = 8;
 pub(super) const MOST_WORD_BYTES: usize = 1024;
 
-/// Takes a batch: the host's `report`, or a test.
-type Sink = Box<dyn Fn(&[Finding]) -> Result<(), Failure>>;
-type CountSink = Box<dyn Fn(Count) -> Result<(), Failure>>;
+/// A call of the interface `findings`.
+pub(super) enum Call<'a> {
+    Report(&'a [Statement]),
+    Count(Count),
+    SetNotation(Notation),
+    NameDelivery(Span, Escaping),
+}
+
+/// Takes the calls: the host, or a test.
+type Sink = Box<dyn Fn(Call<'_>) -> Result<(), Failure>>;
 
 /// Where a reader reports what it finds.
 pub struct Findings {
     sink: Sink,
-    count_sink: CountSink,
-    waiting: Vec<Finding>,
+    waiting: Vec<Statement>,
     failed: Option<Failure>,
 }
 
 impl Findings {
-    pub(super) fn new(sink: Sink, count_sink: CountSink) -> Self {
-        Self { sink, count_sink, waiting: Vec::new(), failed: None }
+    pub(super) fn new(sink: Sink) -> Self {
+        Self { sink, waiting: Vec::new(), failed: None }
     }
 
     /// Reports one statement. The host gets them in batches, so a failure may be about an earlier one.
     pub fn report(&mut self, finding: Finding) -> Result<(), Failure> {
-        self.waiting.push(finding);
+        self.report_statement(finding.into())
+    }
+
+    /// Says how the whole answer writes its words. Call it before the first finding.
+    pub fn set_notation(&mut self, notation: Notation) -> Result<(), Failure> {
+        self.hand_over()?;
+        (self.sink)(Call::SetNotation(notation))
+    }
+
+    /// Reports a finding with more than its words say: a row's number, a result, or that a person should look at it.
+    pub fn report_statement(&mut self, statement: Statement) -> Result<(), Failure> {
+        self.waiting.push(statement);
         if self.waiting.len() < BATCH { Ok(()) } else { self.hand_over() }
     }
 
     /// Reports one of the partner's own counts, which the host checks against the file that it sent.
     pub fn count(&mut self, count: Count) -> Result<(), Failure> {
-        (self.count_sink)(count)
+        (self.sink)(Call::Count(count))
+    }
+
+    /// Names the delivery of an answer that may have no finding, such as an empty list of errors. Call it last.
+    pub fn name_delivery(&mut self, delivery: &Word, escaping: Escaping) -> Result<(), Failure> {
+        self.hand_over()?;
+        (self.sink)(Call::NameDelivery(delivery.trim().span(), escaping))
     }
 
     /// After a failure every further call is the same failure, so that a lost batch cannot go unnoticed.
     pub(super) fn hand_over(&mut self) -> Result<(), Failure> {
         if self.failed.is_none() && !self.waiting.is_empty() {
-            self.failed = (self.sink)(&self.waiting).err();
+            self.failed = (self.sink)(Call::Report(&self.waiting)).err();
         }
         self.waiting.clear();
         self.failed.clone().map_or(Ok(()), Err)
@@ -89,10 +112,16 @@ impl Finding {
     }
 }
 
+impl From<Finding> for Statement {
+    fn from(finding: Finding) -> Self {
+        Self { finding, row: None, verdict: None, is_notice: false }
+    }
+}
+
 impl Count {
     /// The number of rows that the partner found in the file.
     pub fn total(rows: &Word) -> Self {
-        Self { delivery: None, rows: rows.trim().span(), code: None, escaping: Escaping::Plain }
+        Self { delivery: None, rows: rows.trim().span(), code: None, verdict: None, escaping: Escaping::Plain }
     }
 
     /// A number of rows that have the result `code`.

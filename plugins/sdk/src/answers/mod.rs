@@ -51,5 +51,5 @@ pub use self::reader::AnswerReader;
 pub use self::settings::Settings;
 pub use self::word::Word;
 pub use crate::bindings::answers::waybill::partner::findings::{
-    Count, Escaping, FileKind, Finding, Meaning, Span, Subject, Verdict,
+    Count, Escaping, FileKind, Finding, Meaning, Notation, Place, RowNumber, Span, Statement, Subject, Verdict,
 };

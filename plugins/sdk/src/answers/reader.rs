@@ -1,7 +1,9 @@
 //! The answers world as a trait, and the adapter from the generated trait to it.
 
 use std::marker::PhantomData;
+use std::rc::Rc;
 
+use super::findings::Call;
 use super::{Answer, FileKind, Findings, Meaning, Settings};
 use crate::bindings::answers::waybill::partner::{findings, input};
 use crate::panics::report_panics;
@@ -37,11 +39,16 @@ impl<R: AnswerReader> bindings::answers::Guest for AnswersExport<R> {
 
     fn read_answer(name: String, settings: Vec<Setting>) -> Result<FileKind, Failure> {
         report_panics();
-        let answer = Answer::new(name, input::size().unwrap_or_default(), Box::new(input::read));
+        let answer = Answer::new(name, input::size().unwrap_or_default(), Rc::new(input::read));
         run::<R>(
             answer,
             &Settings::from(settings),
-            Findings::new(Box::new(findings::report), Box::new(findings::report_count)),
+            Findings::new(Box::new(|call| match call {
+                Call::Report(found) => findings::report_statements(found),
+                Call::Count(counted) => findings::report_count(counted),
+                Call::SetNotation(notation) => findings::set_notation(notation),
+                Call::NameDelivery(delivery, escaping) => findings::name_delivery(delivery, escaping),
+            })),
         )
     }
 }

@@ -3,10 +3,11 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use super::findings::MOST_WORD_BYTES;
+use super::findings::{Call, MOST_WORD_BYTES};
 use super::reader::run;
 use super::{
-    Answer, AnswerReader, Count, Escaping, FileKind, Finding, Findings, Meaning, Settings, Span, Subject, Verdict,
+    Answer, AnswerReader, Count, Escaping, FileKind, Findings, Meaning, Notation, RowNumber, Settings, Span, Statement,
+    Subject, Verdict,
 };
 use crate::{Failure, Setting};
 
@@ -14,7 +15,8 @@ use crate::{Failure, Setting};
 ///
 /// A line has the delivery, the subject, the partner's word, its meaning and the reason: `K-1 row 8: NO refused (closed)`.
 /// Counts follow the findings, as `K-1 counts 4` and `K-1 counts 1 NO`.
-/// A word that the reader's own meanings lack is `unknown`. Of XML's escapes, only the five named ones are resolved.
+/// A word that the reader's own meanings lack is `unknown`. Of XML's escapes, only the five named ones are resolved, and
+/// of JSON's only `\/` and `\"`.
 pub fn read_answer<R: AnswerReader>(
     file: impl AsRef<[u8]>,
     settings: &[(&str, &str)],
@@ -22,62 +24,89 @@ pub fn read_answer<R: AnswerReader>(
     let settings = settings.iter().map(|(name, value)| Setting { name: (*name).into(), value: (*value).into() });
     let settings = Settings::from(settings.collect::<Vec<_>>());
     let meanings = R::meanings(&settings)?;
-    let (bytes, found) = (file.as_ref().to_vec(), Rc::new(RefCell::new(Vec::new())));
+    let (bytes, found) = (file.as_ref().to_vec(), Rc::new(RefCell::new(Reported::default())));
     let (size, reported) = (bytes.len() as u64, Rc::clone(&found));
     let source = move |at, most| Ok(within(&bytes, Span { at, length: most }).to_vec());
-    let sink = move |batch: &[Finding]| {
-        reported.borrow_mut().extend_from_slice(batch);
+    let sink = move |call: Call<'_>| {
+        let mut reported = reported.borrow_mut();
+        match call {
+            Call::Report(batch) => reported.statements.extend_from_slice(batch),
+            Call::Count(count) => reported.counts.push(count),
+            Call::SetNotation(notation) => reported.notation = Some(notation),
+            Call::NameDelivery(span, escaping) => reported.delivery = Some((span, escaping)),
+        }
         Ok(())
     };
-    let counts = Rc::new(RefCell::new(Vec::new()));
-    let counted = Rc::clone(&counts);
-    let count_sink = move |count| {
-        counted.borrow_mut().push(count);
-        Ok(())
-    };
-    let answer = Answer::new("answer".into(), size, Box::new(source));
-    if run::<R>(answer, &settings, Findings::new(Box::new(sink), Box::new(count_sink)))? == FileKind::Other {
+    let answer = Answer::new("answer".into(), size, Rc::new(source));
+    if run::<R>(answer, &settings, Findings::new(Box::new(sink)))? == FileKind::Other {
         return Ok(None);
     }
-    let findings = found.take().into_iter().map(|finding| line(file.as_ref(), &finding, &meanings));
-    findings
-        .chain(counts.take().iter().map(|count| line_of_count(file.as_ref(), count)))
-        .collect::<Result<_, _>>()
-        .map(Some)
+    let Reported { statements, counts, notation, delivery } = found.take();
+    let file = File { bytes: file.as_ref(), notation };
+    if let Some((span, escaping)) = delivery.filter(|_| statements.is_empty() && counts.is_empty()) {
+        return Ok(Some(vec![cut(file, span, escaping)? + " has no findings"]));
+    }
+    let findings = statements.iter().map(|statement| line(file, statement, &meanings));
+    findings.chain(counts.iter().map(|count| line_of_count(file, count))).collect::<Result<_, _>>().map(Some)
 }
 
-fn line_of_count(file: &[u8], count: &Count) -> Result<String, Failure> {
+#[derive(Default)]
+struct Reported {
+    statements: Vec<Statement>,
+    counts: Vec<Count>,
+    notation: Option<Notation>,
+    delivery: Option<(Span, Escaping)>,
+}
+
+#[derive(Clone, Copy)]
+struct File<'a> {
+    bytes: &'a [u8],
+    notation: Option<Notation>,
+}
+
+fn line_of_count(file: File<'_>, count: &Count) -> Result<String, Failure> {
     let word = |span| cut(file, span, count.escaping);
-    let words = [count.delivery.map(word), Some(Ok("counts".to_owned())), Some(word(count.rows)), count.code.map(word)];
+    let result = count.code.map(word).or(count.verdict.map(|verdict| Ok(in_words(verdict).to_owned())));
+    let words = [count.delivery.map(word), Some(Ok("counts".to_owned())), Some(word(count.rows)), result];
     Ok(words.into_iter().flatten().collect::<Result<Vec<_>, _>>()?.join(" "))
 }
 
-fn line(file: &[u8], finding: &Finding, meanings: &[Meaning]) -> Result<String, Failure> {
+fn line(file: File<'_>, statement: &Statement, meanings: &[Meaning]) -> Result<String, Failure> {
+    let finding = &statement.finding;
     let word = |span: &Span| cut(file, *span, finding.escaping);
     let words = |spans: &[Span], between: &str| {
         spans.iter().map(word).collect::<Result<Vec<_>, _>>().map(|all| all.join(between))
     };
     let delivery = finding.delivery.as_ref().map(word).transpose()?.map(|word| word + " ").unwrap_or_default();
     let subject = match &finding.subject {
-        Subject::File => "file".to_owned(),
+        Subject::File => match &statement.row {
+            None => "file".to_owned(),
+            Some(RowNumber::Line(number)) => format!("line {}", word(number)?),
+            Some(RowNumber::Position(place)) => format!("position {} of {}", place.row, place.of),
+        },
         Subject::Row(key) => format!("row {}", words(key, ", ")?),
         Subject::Group(name) => format!("group {}", word(name)?),
     };
     let code = word(&finding.code)?;
     let meaning = meanings.iter().find(|meaning| meaning.code.to_lowercase() == code.to_lowercase());
-    let verdict = meaning.map_or("unknown", |meaning| match meaning.verdict {
+    let verdict = statement.verdict.or(meaning.map(|meaning| meaning.verdict)).map_or("unknown", in_words);
+    let notice = if statement.is_notice { " with a notice" } else { "" };
+    let reason =
+        if finding.reason.is_empty() { String::new() } else { format!(" ({})", words(&finding.reason, "; ")?) };
+    Ok(format!("{delivery}{subject}: {code} {verdict}{notice}{reason}"))
+}
+
+const fn in_words(verdict: Verdict) -> &'static str {
+    match verdict {
         Verdict::Received => "received",
         Verdict::Accepted => "accepted",
         Verdict::PartlyAccepted => "partly accepted",
         Verdict::Refused => "refused",
-    });
-    let reason =
-        if finding.reason.is_empty() { String::new() } else { format!(" ({})", words(&finding.reason, "; ")?) };
-    Ok(format!("{delivery}{subject}: {code} {verdict}{reason}"))
+    }
 }
 
-fn cut(file: &[u8], span: Span, escaping: Escaping) -> Result<String, Failure> {
-    let bytes = within(file, span);
+fn cut(file: File<'_>, span: Span, escaping: Escaping) -> Result<String, Failure> {
+    let bytes = within(file.bytes, span);
     if bytes.len() != span.length as usize || bytes.len() > MOST_WORD_BYTES || bytes.trim_ascii().is_empty() {
         return Err(Failure::Invalid(format!("the word at byte {} is empty, too long or outside the file", span.at)));
     }
@@ -87,7 +116,12 @@ fn cut(file: &[u8], span: Span, escaping: Escaping) -> Result<String, Failure> {
         Escaping::DoubledQuotes => &[("\"\"", "\"")],
     };
     let text = String::from_utf8_lossy(bytes.trim_ascii()).into_owned();
-    Ok(escapes.iter().fold(text, |text, (written, meant)| text.replace(written, meant)))
+    let of_notation: &[_] = match file.notation {
+        None => &[],
+        Some(Notation::Json) => &[("\\/", "/"), ("\\\"", "\"")],
+        Some(Notation::Wrapped) => &[("\r", ""), ("\n", "")],
+    };
+    Ok(of_notation.iter().chain(escapes).fold(text, |text, (written, meant)| text.replace(written, meant)))
 }
 
 /// The part of the span that lies in the file.
@@ -99,6 +133,7 @@ fn within(file: &[u8], span: Span) -> &[u8] {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::answers::Finding;
 
     /// Reads a key of six bytes, a result of two and a reason, and ignores every failure.
     struct Careless;
@@ -130,8 +165,8 @@ mod tests {
     fn the_hosts_failure_survives_a_reader_that_drops_it() {
         let file = "     1NO\n".repeat(2000).into_bytes();
         for (chunk, reported) in [(Err(Failure::Stopped), Ok(())), (Ok(file), Err(Failure::Stopped))] {
-            let answer = Answer::new(String::new(), 18_000, Box::new(move |_, _| chunk.clone()));
-            let findings = Findings::new(Box::new(move |_| reported.clone()), Box::new(|_| Ok(())));
+            let answer = Answer::new(String::new(), 18_000, Rc::new(move |_, _| chunk.clone()));
+            let findings = Findings::new(Box::new(move |_| reported.clone()));
             assert_eq!(run::<Careless>(answer, &Settings::default(), findings), Err(Failure::Stopped));
         }
     }

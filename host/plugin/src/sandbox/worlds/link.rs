@@ -62,6 +62,10 @@ fn builder(linker: &mut Linker<State>, name: impl Fn(&str) -> String) -> wasmtim
     resource!(instance, "file", OutputFile, output::HostFile::drop);
     function!(instance, "[method]file.write", output::HostFile::write, file: Resource<OutputFile>, bytes: Vec<u8>);
     function!(instance, "[method]file.reference", output::HostFile::reference, file: Resource<OutputFile>, word: String);
+    function!(
+        instance, "[method]file.label-rows", output::HostFile::label_rows,
+        file: Resource<OutputFile>, query: String, labels: Vec<output::RowLabel>
+    );
     let mut instance = linker.instance(&name("entropy"))?;
     function!(instance, "random", entropy::Host::random, bytes: u32);
     Ok(())
@@ -71,6 +75,12 @@ fn answers(linker: &mut Linker<State>, name: impl Fn(&str) -> String) -> wasmtim
     link_input(linker, &name("input"))?;
     let mut instance = linker.instance(&name("findings"))?;
     function!(instance, "report", findings::Host::report, found: Vec<findings::Finding>);
+    function!(instance, "report-statements", findings::Host::report_statements, found: Vec<findings::Statement>);
+    function!(instance, "set-notation", findings::Host::set_notation, written: findings::Notation);
+    function!(
+        instance, "name-delivery", findings::Host::name_delivery,
+        delivery: findings::Span, written: findings::Escaping
+    );
     function!(instance, "report-count", findings::Host::report_count, counted: findings::Count);
     Ok(())
 }

@@ -16,10 +16,12 @@ use waybill_spool::SpoolFile;
 
 use self::pages::{MOST_SPAN_BYTES, Pages};
 use super::State;
-use crate::sandbox::bindings::findings::{self as reported, Escaping, Host, Span};
+use crate::sandbox::bindings::findings::{
+    self as reported, Escaping, Host, Notation, Place, RowNumber, Span, Statement,
+};
 use crate::sandbox::bindings::types::Failure;
 use crate::sandbox::call_error::{HostCallFault, HostTrap};
-use crate::sandbox::meanings::Meanings;
+use crate::sandbox::meanings::{Meanings, result_of};
 
 /// The plugin interface documents these two limits.
 const MOST_IN_A_CALL: usize = 4096;
@@ -39,6 +41,7 @@ pub(crate) struct Reading {
     receiver: Sender<Vec<Finding>>,
     record: Arc<ReadingRecord>,
     count: u64,
+    notation: Option<Notation>,
     /// `None` if the reader's texts are not redacted.
     recent: Option<VecDeque<u8>>,
 }
@@ -85,7 +88,15 @@ impl Reading {
         record: Arc<ReadingRecord>,
         is_redacted: bool,
     ) -> Self {
-        Self { pages: Pages::new(file), meanings, receiver, record, count: 0, recent: is_redacted.then(VecDeque::new) }
+        Self {
+            pages: Pages::new(file),
+            meanings,
+            receiver,
+            record,
+            count: 0,
+            notation: None,
+            recent: is_redacted.then(VecDeque::new),
+        }
     }
 
     pub const fn is_empty(&self) -> bool {
@@ -132,38 +143,38 @@ impl Reading {
 
     async fn take_count(&mut self, counted: reported::Count) -> Result<(), Refusal> {
         self.admit(1)?;
-        let reported::Count { delivery, rows: span, code, escaping } = counted;
-        let rows = self.word(span, escaping, "a count").await?.parse::<u32>().map(u64::from);
-        let rows = rows.map_err(|_| {
-            Refusal::Invalid(format!("the count at byte {} is no number of rows; ask the partner", span.at))
-        })?;
-        let finding = if let Some(code) = code {
-            let found = self
-                .finding(reported::Finding {
-                    delivery,
-                    subject: reported::Subject::File,
-                    code,
-                    reason: Vec::new(),
-                    escaping,
-                })
-                .await?;
-            let result =
-                if found.result == AnswerResult::PartlyAccepted { AnswerResult::Accepted } else { found.result };
-            Finding { subject: Subject::Count(rows), result, ..found }
+        let reported::Count { delivery, rows, code, verdict, escaping } = counted;
+        let rows = self.number(rows, escaping, "a count").await?;
+        let mut finding = if let Some(code) = code {
+            let subject = reported::Subject::File;
+            let finding = reported::Finding { delivery, subject, code, reason: Vec::new(), escaping };
+            self.finding(Statement { verdict, ..plain_statement(finding) }).await?
         } else {
             let delivery = self.delivery(delivery, escaping).await?;
-            Finding {
-                delivery,
-                subject: Subject::Total(rows),
-                code: String::new(),
-                result: AnswerResult::Received,
-                reason: None,
-            }
+            let result = verdict.map_or(AnswerResult::Received, result_of);
+            Finding { delivery, subject: Subject::File, code: String::new(), result, is_notice: false, reason: None }
         };
+        finding.subject = if code.is_some() || verdict.is_some() { Subject::Count(rows) } else { Subject::Total(rows) };
+        finding.is_notice = false;
+        if finding.result == AnswerResult::PartlyAccepted {
+            finding.result = AnswerResult::Accepted;
+        }
         self.pass_on(vec![finding]).await
     }
 
-    async fn take(&mut self, found: Vec<reported::Finding>) -> Result<(), Refusal> {
+    /// An answer without findings counts no refusals, and that count ties it to its delivery.
+    async fn take_delivery(&mut self, span: Span, escaping: Escaping) -> Result<(), Refusal> {
+        if !self.is_empty() {
+            return Ok(());
+        }
+        self.admit(1)?;
+        let delivery = self.delivery(Some(span), escaping).await?;
+        let (subject, result) = (Subject::Count(0), AnswerResult::Refused);
+        self.pass_on(vec![Finding { delivery, subject, code: String::new(), result, is_notice: false, reason: None }])
+            .await
+    }
+
+    async fn take(&mut self, found: Vec<Statement>) -> Result<(), Refusal> {
         self.admit(found.len())?;
         let mut chunk = Vec::with_capacity(found.len());
         for one in found {
@@ -182,11 +193,20 @@ impl Reading {
         sent.map_err(|_| Refusal::Host("the findings could not be stored".to_owned()))
     }
 
-    async fn finding(&mut self, found: reported::Finding) -> Result<Finding, Refusal> {
+    async fn finding(&mut self, statement: Statement) -> Result<Finding, Refusal> {
+        let Statement { finding: found, row, verdict, is_notice } = statement;
         let reported::Finding { delivery, subject, code: code_span, reason, escaping } = found;
         let delivery = self.delivery(delivery, escaping).await?;
         let subject = match subject {
-            reported::Subject::File => Subject::File,
+            reported::Subject::File => match row {
+                None => Subject::File,
+                Some(RowNumber::Line(span)) => Subject::Line(self.number(span, escaping, "a line").await?),
+                Some(RowNumber::Position(Place { row, of })) if (1..=of).contains(&row) => {
+                    Subject::Position { row: row.into(), of: of.into() }
+                }
+                Some(RowNumber::Position(_)) => return Err(by_the_reader("a position outside of its list")),
+            },
+            _ if row.is_some() => return Err(by_the_reader("a row's number together with a key or a group")),
             reported::Subject::Group(span) => Subject::Group(self.word(span, escaping, "a group").await?),
             reported::Subject::Row(spans) if (1..=MOST_KEY_COLUMNS).contains(&spans.len()) => {
                 let mut key = Vec::with_capacity(spans.len());
@@ -206,13 +226,14 @@ impl Reading {
                 code_span.at
             ))
         };
-        let result = match (self.meanings.of(&code), &subject) {
+        let (meaning, is_notice) = self.meanings.of_statement(&code, verdict, is_notice);
+        let result = match (meaning, &subject) {
             (None, _) => {
                 return Err(about_code(
                     "has no known meaning; ask the partner, and add it to `accepted`, `received`, `partly_accepted` or `refused`",
                 ));
             }
-            (Some(AnswerResult::PartlyAccepted), Subject::Row(_)) => {
+            (Some(AnswerResult::PartlyAccepted), Subject::Row(_) | Subject::Line(_) | Subject::Position { .. }) => {
                 return Err(about_code(
                     "means partly accepted, which a single row cannot be; ask the partner, and give it another meaning",
                 ));
@@ -230,7 +251,16 @@ impl Reading {
         }
         reasons.retain(|text| !text.is_empty());
         let reason = (!reasons.is_empty()).then(|| shortened(reasons.join(" ")));
-        Ok(Finding { delivery, subject, code, result, reason })
+        Ok(Finding { delivery, subject, code, result, is_notice, reason })
+    }
+
+    async fn number(&mut self, span: Span, escaping: Escaping, what: &str) -> Result<u64, Refusal> {
+        self.word(span, escaping, what).await?.parse::<u32>().map(u64::from).map_err(|_| {
+            let at = span.at;
+            Refusal::Invalid(format!(
+                "the word for {what} at byte {at} is no whole number; ask the partner, or check the reader's settings"
+            ))
+        })
     }
 
     async fn delivery(&mut self, span: Option<Span>, escaping: Escaping) -> Result<Option<String>, Refusal> {
@@ -265,8 +295,12 @@ impl Reading {
         if bytes.trim_ascii().len() > MOST_WORD_BYTES {
             return Err(too_long());
         }
-        Ok(words::text(bytes, escaping))
+        Ok(words::text(bytes, self.notation, escaping))
     }
+}
+
+const fn plain_statement(finding: reported::Finding) -> Statement {
+    Statement { finding, row: None, verdict: None, is_notice: false }
 }
 
 fn shortened(reason: String) -> String {
@@ -278,6 +312,24 @@ fn shortened(reason: String) -> String {
 
 impl Host for State {
     async fn report(&mut self, found: Vec<reported::Finding>) -> wasmtime::Result<Result<(), Failure>> {
+        self.report_statements(found.into_iter().map(plain_statement).collect()).await
+    }
+
+    async fn name_delivery(&mut self, delivery: Span, written: Escaping) -> wasmtime::Result<Result<(), Failure>> {
+        self.usage.host_call("findings.name-delivery");
+        let Some(reading) = &mut self.reading else { return Ok(Err(outside_of_a_reading())) };
+        let (taken, record) = (reading.take_delivery(delivery, written).await, Arc::clone(&reading.record));
+        self.reply_to_reader(taken, &record)
+    }
+
+    async fn set_notation(&mut self, written: Notation) -> wasmtime::Result<Result<(), Failure>> {
+        self.usage.host_call("findings.set-notation");
+        let Some(reading) = &mut self.reading else { return Ok(Err(outside_of_a_reading())) };
+        reading.notation = Some(written);
+        Ok(Ok(()))
+    }
+
+    async fn report_statements(&mut self, found: Vec<Statement>) -> wasmtime::Result<Result<(), Failure>> {
         self.usage.host_call("findings.report");
         let Some(reading) = &mut self.reading else { return Ok(Err(outside_of_a_reading())) };
         let (taken, record) = (reading.take(found).await, Arc::clone(&reading.record));

@@ -5,18 +5,25 @@ use waybill_guest::answers::{Escaping, Finding, Word};
 
 /// A finding has no room for more reasons.
 pub const MOST_PIECES: usize = 8;
+/// A piece stops growing here, far beyond the longest word that the host takes.
+const MOST_PIECE_BYTES: usize = 64 << 10;
 
 /// Text that no markup interrupts.
 #[derive(Clone)]
 pub struct Piece {
     pub word: Word,
-    is_cdata: bool,
+    is_literal: bool,
 }
 
 impl Piece {
+    /// Text in which an ampersand stands for itself, as in CDATA.
+    pub const fn literal(word: Word) -> Self {
+        Self { word, is_literal: true }
+    }
+
     /// The escaping under which the host reads it right, if that matters.
     pub fn escaping(&self) -> Option<Escaping> {
-        self.word.bytes().contains(&b'&').then_some(if self.is_cdata { Escaping::Plain } else { Escaping::Xml })
+        self.word.bytes().contains(&b'&').then_some(if self.is_literal { Escaping::Plain } else { Escaping::Xml })
     }
 }
 
@@ -33,7 +40,7 @@ impl Text {
     /// Adds text or a reference, as the file writes it, that ends at this offset.
     pub fn add_escaped(&mut self, bytes: &[u8], end: u64) {
         let at = end - bytes.len() as u64;
-        if at != self.at + self.open.len() as u64 {
+        if at != self.at + self.open.len() as u64 || self.open.len() > MOST_PIECE_BYTES {
             self.close();
             self.at = at;
         }
@@ -42,8 +49,12 @@ impl Text {
 
     /// Adds the content of a CDATA section whose `]]>` ends at this offset.
     pub fn add_cdata(&mut self, bytes: &[u8], end: u64) {
+        self.add_literal(Word::new(end - 3 - bytes.len() as u64, bytes));
+    }
+
+    pub fn add_literal(&mut self, word: Word) {
         self.close();
-        self.push(Word::new(end - 3 - bytes.len() as u64, bytes), true);
+        self.push(word, true);
     }
 
     /// Takes the pieces that are not blank.
@@ -66,9 +77,9 @@ impl Text {
         self.push(word, false);
     }
 
-    fn push(&mut self, word: Word, is_cdata: bool) {
+    fn push(&mut self, word: Word, is_literal: bool) {
         if !word.is_blank() && self.pieces.len() < MOST_PIECES {
-            self.pieces.push(Piece { word, is_cdata });
+            self.pieces.push(Piece { word, is_literal });
         }
     }
 }
@@ -85,7 +96,7 @@ pub fn complete(finding: Finding, ids: &[&Piece], reasons: &[Piece]) -> Result<F
     );
     let finding = finding.escaped(if is_xml { Escaping::Xml } else { Escaping::Plain });
     Ok(reasons.iter().fold(finding, |finding, reason| {
-        if is_xml && reason.is_cdata {
+        if is_xml && reason.is_literal {
             // Its ampersands would be read as references, so they are left out.
             reason.word.split(b'&').iter().fold(finding, Finding::because)
         } else {
