@@ -15,8 +15,18 @@ use super::{Spool, SpoolError};
 pub struct SpoolFile {
     pub(crate) spool: Spool,
     content: Content,
+    /// Where it begins in a file on disk that it shares with others.
+    start: u64,
     bytes: u64,
     sha256: Sha256,
+}
+
+/// Where a file lies within another.
+#[derive(Debug, Clone, Copy)]
+pub struct Packed {
+    pub(crate) start: u64,
+    pub(crate) bytes: u64,
+    pub(crate) sha256: Sha256,
 }
 
 #[derive(Clone)]
@@ -34,7 +44,20 @@ impl std::fmt::Debug for Content {
 
 impl SpoolFile {
     pub(super) fn new(spool: Spool, content: Content, bytes: u64, sha256: Sha256) -> Self {
-        Self { spool, content, bytes, sha256 }
+        Self { spool, content, start: 0, bytes, sha256 }
+    }
+
+    /// A file that was packed into this one. It shares this one's space.
+    #[must_use]
+    pub fn unpack(&self, Packed { start, bytes, sha256 }: Packed) -> Self {
+        let content = match &self.content {
+            Content::Memory(all) => {
+                let index = |offset| usize::try_from(offset).unwrap_or(all.len());
+                Content::Memory(all.slice(index(start)..index(start + bytes)))
+            }
+            disk @ Content::Disk(_) => disk.clone(),
+        };
+        Self { spool: self.spool.clone(), content, start: self.start + start, bytes, sha256 }
     }
 
     pub fn bytes(&self) -> u64 {
@@ -52,7 +75,7 @@ impl SpoolFile {
             Content::Memory(all) => return Ok(all.slice(all.len() - left..).split_to(length.min(left))),
             Content::Disk(file) => Arc::clone(file),
         };
-        let mut buffer = vec![0_u8; length.min(left)];
+        let (mut buffer, offset) = (vec![0_u8; length.min(left)], self.start.saturating_add(offset));
         let read = tokio::task::spawn_blocking(move || file.read_exact_at(&mut buffer, offset).map(|()| buffer)).await;
         match read {
             Ok(result) => result.map(Bytes::from).map_err(|source| self.spool.error("reading", source)),
@@ -66,7 +89,10 @@ impl SpoolFile {
             Content::Memory(all) => {
                 all.get(usize::try_from(offset).unwrap_or(usize::MAX)..).unwrap_or_default().read(buffer)
             }
-            Content::Disk(file) => file.read_at(buffer, offset),
+            Content::Disk(file) => {
+                let left = usize::try_from(self.bytes.saturating_sub(offset)).unwrap_or(usize::MAX).min(buffer.len());
+                file.read_at(buffer.split_at_mut(left).0, self.start + offset)
+            }
         }
     }
 }

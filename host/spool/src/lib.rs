@@ -7,11 +7,12 @@
 mod blocking;
 mod draft;
 mod file;
+mod pack;
 
 use std::path::{Path, PathBuf};
 
 pub use draft::Draft;
-pub use file::SpoolFile;
+pub use file::{Packed, SpoolFile};
 use rustix::fs::{Mode, OFlags};
 
 /// The directory on whose file system built files are stored.

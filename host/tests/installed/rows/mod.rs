@@ -5,6 +5,7 @@ mod crossed;
 mod decisions;
 mod giving_up;
 mod owed;
+mod pieces;
 mod promise;
 mod questions;
 mod sources;

@@ -1,0 +1,54 @@
+//! What `pieces` needs from a destination, and the rules that cannot be kept for files that leave independently.
+
+use waybill_rules::keeping::KeepingRules;
+use waybill_rules::policy::DestinationRules;
+use waybill_rules::rows::RowRules;
+
+use crate::destinations::written::Position;
+use crate::document::DocumentError;
+use crate::manifest::Manifest;
+
+/// Also marks the query that is divided, so that only hosts with such a bundle build from it.
+pub(super) fn apply(
+    manifest: &Manifest,
+    rules: &DestinationRules,
+    keeping: KeepingRules,
+    rows: &mut RowRules,
+    at: &Position<'_>,
+) -> Result<(), DocumentError> {
+    let Some((query, split)) = manifest.pieces() else { return Ok(()) };
+    let fault = |path: &[&str], what: &str| Err(at.fault(path, format!("partner.toml has `pieces`, {what}")));
+    let unordered = "which leave in any order and hold up no other";
+    let unapproved = "which cannot wait for an approval together";
+    for (is_set, key, why) in [
+        (rules.serial.is_some(), "serial", unordered),
+        (rules.in_order, "in_order", unordered),
+        (keeping.approval, "approval", unapproved),
+        (keeping.same_content_waits, "same_content", unapproved),
+    ] {
+        if is_set {
+            return fault(&["rules", key], &format!("{why}; remove `{key}`, or send a set with `split`"));
+        }
+    }
+    if let Some(other) = rows.queries.keys().find(|name| *name != query) {
+        let what = format!("so only the query {query:?} can have a `row_key`; remove this one, or join the queries");
+        return fault(&["queries", other, "row_key"], &what);
+    }
+    let Some(keyed) = rows.queries.get_mut(query).filter(|keyed| keyed.withholds()) else {
+        let what = format!(
+            "so the query {query:?} needs a `row_key`, with `send = \"once\"` or \"changes\". Only the record of rows can tell what a missing piece leaves owed"
+        );
+        return fault(&["queries", query], &what);
+    };
+    if let Some(column) = split.by.as_ref().filter(|column| keyed.row_key != [column.as_str()])
+        && (keyed.max_rows.is_some() || keyed.holds_bad_rows)
+    {
+        let key = if keyed.holds_bad_rows { "bad_rows" } else { "max_rows" };
+        let what = format!(
+            "and `{key}` could leave some rows of a value out of its file; remove it, or select one row for each value, with `row_key = [{column:?}]`"
+        );
+        return fault(&["queries", query, key], &what);
+    }
+    keyed.in_pieces = true;
+    Ok(())
+}

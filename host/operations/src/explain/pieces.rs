@@ -1,0 +1,114 @@
+//! What pieces add to an explanation. A run has no file, so its story is about its pieces. A piece is an ordinary job,
+//! but one that keeps its rows when it fails.
+
+use waybill_rules::job::status::Status;
+use waybill_rules::pieces::{Pieces, RunStep, piece_key};
+use waybill_rules::policy::Conditions;
+use waybill_store::owed::problems::FileState;
+use waybill_store::rows::of_job::FateOfRows;
+
+use super::step::Step;
+use super::{Recommendation, Record, Story, cause, rows};
+use crate::action::{Action, JobRef};
+use crate::error::OperationError;
+use crate::message::Message;
+use crate::words::{bounded, counted};
+
+/// The most characters of a name or a key.
+const NAME: usize = 200;
+
+/// Refuses a request that needs a file, if the job is that of a run.
+pub(crate) fn refuse_run(conditions: &Conditions) -> Result<(), OperationError> {
+    conditions.pieces.as_ref().map_or(Ok(()), |pieces| {
+        let text = format!("This job is a run, and has no file of its own. Name one of its pieces. {}", summary(pieces));
+        Err(OperationError::conflict("HasPieces", Message::new(text)))
+    })
+}
+
+fn summary(pieces: &Pieces) -> String {
+    problems(pieces).iter().fold(pieces.progress(), |text, more| text + " " + more)
+}
+
+fn problems(pieces: &Pieces) -> Option<String> {
+    let named: Vec<_> = (pieces.problems.iter())
+        .map(|one| format!("{} ({})", bounded(&one.delivery_key, NAME), bounded(one.name.as_deref().unwrap_or("no file"), NAME)))
+        .collect();
+    (!named.is_empty()).then(|| format!("A person is needed first for {}.", named.join(", ")))
+}
+
+impl Record {
+    pub(crate) fn refuse_run(&self) -> Result<(), OperationError> {
+        refuse_run(&self.conditions)
+    }
+
+    /// True of a failed piece that has not been given up.
+    pub(super) fn keeps_rows_of_piece(&self) -> bool {
+        self.conditions.piece_of.is_some()
+            && self.job.status == Status::Failed
+            && self.rows.as_ref().is_some_and(|rows| rows.fate == FateOfRows::Pending)
+    }
+
+    pub(super) fn status_of_run(&self) -> Option<String> {
+        let pieces = self.conditions.pieces.as_ref()?;
+        Some(self.notes_of_run(pieces).iter().fold(pieces.progress(), |text, note| text + " " + note))
+    }
+
+    fn notes_of_run(&self, pieces: &Pieces) -> Vec<String> {
+        let job = &self.job;
+        let is_incomplete = job.rejection.as_ref().is_some_and(|why| why["code"] == "pieces_incomplete");
+        let own = match job.status {
+            Status::Queued if pieces.next == Some(RunStep::Build) => Some("It builds the remaining rows again.".to_owned()),
+            Status::Running => Some("It is building pieces.".to_owned()),
+            Status::Rejected if is_incomplete => Some("The run has ended without the rest.".to_owned()),
+            Status::Failed | Status::Rejected => {
+                cause(job, self.family.events(job.id)).map(|why| format!("The rest could not be built. {why}"))
+            }
+            Status::Canceled | Status::Stopped => Some("The run was canceled.".to_owned()),
+            Status::Queued | Status::Delivering | Status::Completed | Status::OutcomeUnknown => None,
+        };
+        let wait = self.wait().filter(|wait| wait.code != "pieces").map(|wait| wait.sentence.clone());
+        let follow = (self.state_with_rows() == Some(FileState::RowsToFollow))
+            .then(|| "The rows that are still owed go into the next run whose query returns them.".to_owned());
+        [own, wait, problems(pieces), follow].into_iter().flatten().collect()
+    }
+}
+
+/// Rewrites what the story of a run says about a file.
+pub(super) fn tell_run(record: &Record, mut story: Story) -> Story {
+    let Some(pieces) = &record.conditions.pieces else { return story };
+    let (job, key) = (&record.job, bounded(&record.job.delivery_key, NAME));
+    story.headline = format!("{key} goes to {} in pieces: {}.", record.destination_name(), pieces.in_short());
+    story.status = record.status();
+    story.notes = Vec::from_iter((pieces.delivered < pieces.total).then(|| pieces.progress()));
+    story.notes.extend(record.notes_of_run(pieces));
+    story.notes.extend(record.conditions.deadline_missed.then(|| "It missed its deadline.".to_owned()));
+    story.notes.extend(record.rows.iter().flat_map(|rows| rows::owed_by_delivery(&rows.owed)));
+    story.notes.push(format!(
+        "The delivered pieces have {}. The keys go from {} to {}.",
+        counted(pieces.delivered_rows, "row"),
+        piece_key(&key, 1),
+        piece_key(&key, pieces.last_number)
+    ));
+    if record.held {
+        story.next.retain(|step| matches!(step.action, Some(Action::AcceptLoss)));
+        return Story { recommended: None, ..story };
+    }
+    story.to_the_partner = format!("\"{}\"", pieces.progress());
+    let (to_settle, is_owed) = (pieces.problems.first(), rows::owed::step(record).is_some());
+    if job.status != Status::Failed {
+        story.next.retain(|step| matches!(step.action, Some(Action::EnableDestination { .. } | Action::ResumeDestination { .. })));
+        story.recommended.take_if(|_| !is_owed && job.status != Status::Queued);
+    }
+    if !job.status.is_terminal() {
+        let cancel = "Cancel the pieces that have not left. Their rows go into the next run.";
+        story.next.push(Step::new(Action::Cancel(job.into()), cancel).into());
+    }
+    if let Some(piece) = to_settle {
+        let advice = format!("See what {} needs.", bounded(&piece.delivery_key, NAME));
+        let step = Step::new(Action::Explain(JobRef { tenant: job.tenant, id: piece.job }), &advice);
+        let (action, command) = (step.action.clone(), step.command());
+        story.recommended.get_or_insert(Recommendation { advice, action, command, is_first_sending: false });
+        story.next.insert(0, step.into());
+    }
+    story
+}

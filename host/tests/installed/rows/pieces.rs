@@ -1,0 +1,119 @@
+//! A warehouse gets one file for each order.
+
+use waybill_tests::SftpPartner;
+use waybill_tests::sftp_partner::{DECIDED, KEEPS};
+use waybill_tests::sftp_server::{Action, Fault, Gate, When};
+
+use super::{DESTINATIONS, MANIFEST, add, dump_while_stopped, lines, payments, sql, state};
+
+const BY_ORDER: &str = "name = 'order-{value}.csv'\npieces = { by = 'id' }";
+const RUN: &str = "waybill job create --destination acme --wait --timeout 2min --key";
+
+/// `id` is the order, and `amount` its line. There are three orders, of which the second has two lines.
+async fn warehouse() -> anyhow::Result<SftpPartner> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    sql(&acme, "INSERT INTO source.payments VALUES (2, 20), (3, 10)");
+    acme.edit(DESTINATIONS, "ORDER BY id", "ORDER BY id, amount");
+    acme.edit(DESTINATIONS, "row_key = ['id']", "row_key = ['id', 'amount']\namount = 'amount'");
+    acme.edit(MANIFEST, "final = \"{key}.csv\"", "final = \"order-*.csv\"");
+    acme.edit(MANIFEST, "[contract]", &format!("[[member]]\nquery = 'rows'\n{BY_ORDER}\n[contract]"));
+    Ok(acme)
+}
+
+/// How often the file of each of these orders has appeared.
+fn arrivals<const N: usize>(acme: &SftpPartner, orders: [u32; N]) -> [usize; N] {
+    orders.map(|order| acme.server.appearances(&format!("/order-{order}.csv")).len())
+}
+
+fn only_problem(acme: &SftpPartner, run: &str) -> String {
+    let shown = acme.ok(&format!("waybill job show {run} --json")).json();
+    shown["pieces"]["problems"][0]["delivery_key"].as_str().unwrap().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn each_order_gets_its_file_and_the_run_is_one_line_that_is_green_only_when_all_have_arrived() -> anyhow::Result<()> {
+    let acme = warehouse().await?;
+    acme.no_looks();
+    let _host = acme.host().await?;
+    acme.server.once(When::Before, Action::Link, Fault::CutThen(Gate::default()));
+    acme.create("mon");
+    acme.tells("mon", "2 of 3 delivered, 1 with an unknown outcome.").await?;
+    acme.ok("waybill job list").says(0, &["2 of 3 delivered"]).omits(&["mon-p"]);
+    let missing = only_problem(&acme, "mon");
+    acme.ok(&format!("waybill job reconcile {missing} --outcome not-delivered {DECIDED}"));
+    assert_eq!(acme.ok("waybill job show mon --json").json()["file_state"], "failed");
+    acme.run("waybill job retry mon --reason again").says(4, &["HasPieces", &missing]);
+
+    // The failed piece keeps its rows.
+    add(&acme, 4);
+    acme.run(&format!("{RUN} tue")).says(0, &["1 of 1 delivered"]);
+    acme.replace(&missing, "--cannot-upload surely");
+    acme.becomes("mon", "Completed").await?;
+    assert_eq!((arrivals(&acme, [1, 2, 3, 4]), lines(&acme, "order-2")), ([1; 4], vec!["2,10".into(), "2,20".into()]));
+    assert!(acme.run("waybill status").said.contains("mon (3 of 3 delivered)"));
+    acme.ok("waybill job list order-2.csv").says(0, &["mon-p2"]).omits(&["mon-p1"]);
+    acme.explain("mon-p2").says(0, &["add up to 30"]);
+
+    // A late line must not look like the whole order, although the partner has taken the first file.
+    acme.server.collect("/order-2.csv");
+    sql(&acme, "INSERT INTO source.payments VALUES (2, 30), (5, 10)");
+    acme.run(&format!("{RUN} wed")).says(4, &["1 of 2 delivered, 1 failed"]);
+    acme.run("waybill job explain wed-p1").says(0, &["after its file has left", "job give-up wed-p1"]);
+    acme.ok("waybill job give-up wed-p1 --rows written-off --reason phoned");
+    acme.becomes("wed", "Rejected").await?;
+    acme.run(&format!("{RUN} thu"));
+    assert_eq!(["wed", "thu"].map(|run| state(&acme, run)), ["dismissed", "nothing_to_send"]);
+    assert_eq!(arrivals(&acme, [2, 5]), [1, 1]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_restore_and_a_cancellation_in_the_middle_of_a_run_lose_no_order_and_repeat_none() -> anyhow::Result<()> {
+    let acme = warehouse().await?;
+    // The build is one start, so only one piece can leave.
+    acme.edit(DESTINATIONS, "[destination.rules]", "[destination.rules]\nrate = { jobs = 2, seconds = 3600 }");
+    let host = dump_while_stopped(&acme, acme.host().await?).await?;
+    acme.create("mon");
+    acme.tells("mon", "1 of 3 delivered").await?;
+    host.stop();
+
+    acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql; waybill database restored --reason backup");
+    let host = acme.serve(&["acme"]).await?;
+    let plan = acme.run("waybill database recover").says(4, &["Nothing was changed"]);
+    acme.ok(plan.stdout.rsplit("this plan: ").next().unwrap());
+    acme.tells("mon", "1 of 3 delivered, 2 under way").await?.says(0, &["mon-p5"]);
+
+    acme.run("waybill job cancel mon").says(4, &["TooLate", "1 of 3 delivered, 2 given up"]);
+    acme.becomes("mon", "Rejected").await?;
+    assert_eq!(state(&acme, "mon"), "rows_to_follow");
+    let _host = super::edited(&acme, host, "jobs = 2", "jobs = 99").await?;
+    acme.run(&format!("{RUN} tue")).says(0, &["2 of 2 delivered"]);
+    assert_eq!((arrivals(&acme, [1, 2, 3]), state(&acme, "mon").as_str()), ([1; 3], "dismissed"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn values_and_rules_that_pieces_cannot_have_are_refused_with_the_cause() -> anyhow::Result<()> {
+    let acme = warehouse().await?;
+    let preview_with = |file, old: &str, new: &str| {
+        acme.edit(file, old, new);
+        let said = acme.run("waybill partner preview acme").said;
+        acme.edit(file, new, old);
+        said
+    };
+    for (file, old, new, says) in [
+        (DESTINATIONS, "BY id, amount", "BY amount, id", "begin the query's ORDER BY with id"),
+        (DESTINATIONS, "SELECT id,", "SELECT '../' || id AS id,", "cannot name a file"),
+        (DESTINATIONS, "SELECT id,", "SELECT translate(id::text, '12', 'aA') AS id,", "only in letter case"),
+        (DESTINATIONS, "send = 'once'", "send = 'all'", "needs a `row_key`, with"),
+        (DESTINATIONS, "send = 'once'", "send = 'once'\nmax_rows = 2", "could leave some rows of a value out"),
+        (DESTINATIONS, "[destination.rules]", "[destination.rules]\nin_order = true", "remove `in_order`"),
+        (MANIFEST, "by = 'id'", "by = 'order'", "the query has only id, amount"),
+        (MANIFEST, BY_ORDER, "name = 'order-{key}.csv'\npieces = { rows = 1, bytes = 999 }", "-p4.csv"),
+        (MANIFEST, BY_ORDER, "name = 'order-{key}-{part}.csv'\nsplit = { rows = 3, bytes = 18 }", "-4.csv"),
+    ] {
+        let said = preview_with(file, old, new);
+        assert!(said.contains(says), "{new}: {said}");
+    }
+    Ok(())
+}
