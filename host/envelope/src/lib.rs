@@ -22,7 +22,7 @@ pub use crate::keys::KeyError;
 pub use crate::opening::{DecryptionKeys, OpenError, Opened, Opener, SenderKeys, UsableKeys, is_openpgp};
 pub use crate::recipient::{Recipient, check_readable, recipients};
 pub use crate::signer::Signer;
-pub use crate::unpacking::{gunzip, is_utf16, unzip, utf16_to_utf8};
+pub use crate::unpacking::{PackedFile, gunzip, is_utf16, unzip, utf16_to_utf8};
 
 #[derive(Default)]
 pub struct Envelope {

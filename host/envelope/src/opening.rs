@@ -6,7 +6,7 @@
 use std::io::{self, BufRead, Write};
 
 use pgp::composed::{
-    CleartextSignedMessage, DecryptionOptions, Message, SignedPublicKey, SignedSecretKey, TheRing, VerificationResult,
+    CleartextSignedMessage, DecryptionOptions, Edata, Esk, Message, SignedPublicKey, SignedSecretKey, TheRing, VerificationResult,
 };
 use pgp::crypto::hash::HashAlgorithm;
 use pgp::packet::{PublicKey, PublicSubkey, Signature, SignatureType};
@@ -16,6 +16,8 @@ use time::OffsetDateTime;
 use crate::keys::{KeyError, Purpose, armored_blocks, read_block, refused, usable_part};
 use crate::recipient::read as read_public_keys;
 
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+const DETACHED: &[u8] = b"-----BEGIN PGP SIGNATURE-----";
 const CLEAR_SIGNED: &[u8] = b"-----BEGIN PGP SIGNED MESSAGE-----";
 /// A message that is signed in clear text is verified in memory.
 const MOST_CLEAR_SIGNED_BYTES: u64 = 16 << 20;
@@ -198,7 +200,7 @@ impl SenderKeys {
 #[derive(Default)]
 pub struct Opener {
     pub decryption: Option<DecryptionKeys>,
-    /// If there are any, a message must have a valid signature by one of them.
+    /// If there are any, a message that is signed must have a valid signature by one of them.
     pub senders: Option<SenderKeys>,
 }
 
@@ -210,13 +212,26 @@ pub struct Opened {
 }
 
 impl Opener {
-    /// Writes the content of a message, which may be binary or armored.
+    /// Call it with what all messages around a content add up to, because any one of them may have the signature.
+    pub fn require_signature(&self, opened: &Opened) -> Result<(), OpenError> {
+        if self.senders.is_some() && opened.signed_by.is_none() { Err(OpenError::new(UNSIGNED)) } else { Ok(()) }
+    }
+
+    /// Writes the content of a message, which may be binary or armored. That content may be another message.
     pub fn open(
         &self,
         mut file: impl BufRead + std::fmt::Debug + Send,
         output: &mut dyn Write,
     ) -> Result<Opened, OpenError> {
+        if file.fill_buf().map_err(damaged)?.starts_with(BYTE_ORDER_MARK) {
+            file.consume(BYTE_ORDER_MARK.len());
+        }
         let start = file.fill_buf().map_err(damaged)?;
+        if start.trim_ascii_start().starts_with(DETACHED) {
+            return Err(OpenError::new(
+                "it is a signature without its file; leave such files out of `name` under [answers], and for `signed_by`, ask the partner to sign with `gpg --sign`",
+            ));
+        }
         if !is_openpgp(start) {
             return Err(OpenError::new(UNSIGNED));
         }
@@ -226,6 +241,7 @@ impl Opener {
         let mut message = Message::from_reader(file).and_then(|(message, _)| message.decompress()).map_err(damaged)?;
         let was_encrypted = message.is_encrypted();
         if was_encrypted {
+            check_encryption(&message)?;
             let missing = "it is encrypted, and the destination has no key for that; set decryption_key_file or decryption_key_env in destinations.toml";
             message = self.decryption.as_ref().ok_or_else(|| OpenError::new(missing))?.decrypt(message)?;
         }
@@ -235,12 +251,9 @@ impl Opener {
             return Err(OpenError::damaged("OpenPGP"));
         }
         io::copy(&mut message, output).map_err(damaged)?;
-        let Some(senders) = &self.senders else { return Ok(Opened { was_encrypted, signed_by: None }) };
-        if !message.is_signed() {
-            return Err(OpenError::new(UNSIGNED));
-        }
-        let signer = senders.signer(|key| key.signature_in(&message))?;
-        Ok(Opened { was_encrypted, signed_by: Some(signer) })
+        let senders = self.senders.as_ref().filter(|_| message.is_signed());
+        let signed_by = senders.map(|senders| senders.signer(|key| key.signature_in(&message))).transpose()?;
+        Ok(Opened { was_encrypted, signed_by })
     }
 
     fn open_clear_signed(&self, file: impl BufRead, output: &mut dyn Write) -> Result<Opened, OpenError> {
@@ -260,13 +273,26 @@ impl Opener {
     }
 }
 
+/// Names the kinds of encryption at which no key helps, and no second sending.
+fn check_encryption(message: &Message<'_>) -> Result<(), OpenError> {
+    match message {
+        Message::Encrypted { edata: Edata::SymEncryptedData { .. }, .. } => Err(OpenError::new(
+            "it is encrypted without integrity protection, so a change on the way could go unseen; ask the partner to turn on the modification detection code (MDC), which in GnuPG means leaving out --rfc2440 and --disable-mdc. If you trust this copy, decrypt it with `gpg --ignore-mdc-error`, and use `waybill answer add`",
+        )),
+        Message::Encrypted { esk, .. } if !esk.is_empty() && esk.iter().all(|key| matches!(key, Esk::SymKeyEncryptedSessionKey(_))) => {
+            Err(OpenError::new("it is encrypted with a password; ask the partner to encrypt to our public key"))
+        }
+        _ => Ok(()),
+    }
+}
+
 fn damaged<E>(_: E) -> OpenError {
     OpenError::damaged("OpenPGP")
 }
 
 /// True if a file begins like an OpenPGP message that is encrypted, signed or compressed (RFC 9580, 4.2 and 10.3).
 pub fn is_openpgp(start: &[u8]) -> bool {
-    let text = start.trim_ascii_start();
+    let text = start.strip_prefix(BYTE_ORDER_MARK).unwrap_or(start).trim_ascii_start();
     let is_binary = matches!(
         start,
         // The announcement of a signature, and a signature.
@@ -279,6 +305,10 @@ pub fn is_openpgp(start: &[u8]) -> bool {
             | [0xa1 | 0xc8, _, _, 0..=3, ..]
             | [0xa2, _, _, _, _, 0..=3, ..]
             | [0xc8, 255, _, _, _, _, 0..=3, ..]
+            // Data that is only wrapped, as by `gpg --store`.
+            | [0xac, _, b'b' | b't', ..]
+            | [0xad, _, _, b'b' | b't', ..]
+            | [0xae, _, _, _, _, b'b' | b't', ..]
             // The marker with which some programs begin.
             | [0xa8 | 0xca, 3, b'P', b'G', b'P', ..]
     );
@@ -286,6 +316,7 @@ pub fn is_openpgp(start: &[u8]) -> bool {
         || crate::is_encrypted(start)
         || text.starts_with(b"-----BEGIN PGP MESSAGE-----")
         || text.starts_with(CLEAR_SIGNED)
+        || text.starts_with(DETACHED)
 }
 
 #[cfg(test)]

@@ -1,36 +1,93 @@
-//! Takes a partner's file out of gzip or a ZIP archive, and converts UTF-16. The caller limits the size of the output.
+//! Takes a partner's files out of gzip or a ZIP archive, and converts UTF-16. The caller limits the size of the output.
 
 use std::io::{self, BufWriter, Read, Seek, Write};
 
 use crate::opening::OpenError;
 
-/// An archive's directory is read into memory. This is room for a thousand times what one file needs.
+/// An archive's directory is read into memory. This is ample room for the most files.
 const MOST_DIRECTORY_BYTES: u64 = 4 << 20;
+const MOST_FILES: usize = 1000;
 
 pub fn gunzip(file: impl Read, output: &mut dyn Write) -> Result<(), OpenError> {
     io::copy(&mut flate2::read::MultiGzDecoder::new(file), output).map(drop).map_err(|_| OpenError::damaged("gzip"))
 }
 
-/// Writes the content of an archive's only file. Entries for folders do not count.
-pub fn unzip(file: impl Read + Seek, output: &mut dyn Write) -> Result<(), OpenError> {
-    let damaged = || OpenError::damaged("ZIP");
+/// One file of a ZIP archive.
+pub struct PackedFile<'a> {
+    /// Its name for messages. It is `None` if the archive has no other file.
+    pub name: Option<String>,
+    content: &'a mut dyn Read,
+}
+
+impl PackedFile<'_> {
+    pub fn write_to(&mut self, output: &mut dyn Write) -> Result<(), OpenError> {
+        io::copy(self.content, output).map(drop).map_err(damaged_zip)
+    }
+}
+
+/// Hands over each file of an archive in turn, apart from folders and what a desktop leaves in them.
+pub fn unzip<E: From<OpenError>>(
+    mut file: impl Read + Seek,
+    mut take: impl FnMut(PackedFile<'_>) -> Result<(), E>,
+) -> Result<(), E> {
+    let files = files_in(&mut file)?;
+    let mut archive = zip::ZipArchive::new(file).map_err(damaged_zip)?;
+    for index in &files {
+        let mut entry = archive.by_index(*index).map_err(damaged_zip)?;
+        let name = (files.len() > 1).then(|| String::from_utf8_lossy(entry.name_raw()).chars().take(200).collect());
+        take(PackedFile { name, content: &mut entry })?;
+    }
+    Ok(())
+}
+
+/// The indexes of the entries that count.
+fn files_in(file: impl Read + Seek) -> Result<Vec<usize>, OpenError> {
+    let refused = |with: &str, wish: &str| Err(OpenError(format!("it is a ZIP archive with {with}; ask the partner {wish}")));
     let allowance = std::cell::Cell::new(MOST_DIRECTORY_BYTES);
-    let mut archive = zip::ZipArchive::new(Rationed { file, allowance: &allowance }).map_err(|_| damaged())?;
+    let mut archive = zip::ZipArchive::new(Rationed { file, allowance: &allowance }).map_err(damaged_zip)?;
     allowance.set(u64::MAX);
-    let mut files = Vec::new();
-    for index in 0..archive.len() {
-        if !archive.by_index_raw(index).map_err(|_| damaged())?.is_dir() {
+    let (mut files, names, directory) = (Vec::new(), archive.len(), archive.central_directory_start());
+    for index in 0..names {
+        let entry = archive.by_index_raw(index).map_err(damaged_zip)?;
+        if entry.encrypted() {
+            return refused("a password", "to encrypt with OpenPGP instead");
+        }
+        if !entry.is_dir() && !is_litter(&String::from_utf8_lossy(entry.name_raw())) {
             files.push(index);
         }
     }
-    let [index] = files[..] else {
-        let count = files.len();
-        return Err(OpenError(format!(
-            "it is a ZIP archive with {count} files; ask the partner for one answer in each archive"
-        )));
-    };
-    let mut entry = archive.by_index(index).map_err(|_| damaged())?;
-    io::copy(&mut entry, output).map(drop).map_err(|_| damaged())
+    if has_more_entries(archive.into_inner(), directory, names).map_err(damaged_zip)? {
+        return refused("two files of the same name", "to give each its own");
+    }
+    match files.len() {
+        0 => refused("no file", "whether something is missing"),
+        1..=MOST_FILES => Ok(files),
+        _ => refused(&format!("more than {MOST_FILES} files"), "for smaller archives"),
+    }
+}
+
+fn is_litter(path: &str) -> bool {
+    let name = path.rsplit(['/', '\\']).next().unwrap_or_default();
+    path.starts_with("__MACOSX/") || name.starts_with("._") || matches!(name, ".DS_Store" | "Thumbs.db" | "desktop.ini")
+}
+
+/// Walks the directory (APPNOTE, 4.3.12), because the library shows only the last of the entries that share a name.
+fn has_more_entries(mut file: impl Read + Seek, directory: u64, names: usize) -> io::Result<bool> {
+    file.seek(io::SeekFrom::Start(directory))?;
+    let (mut header, mut signature) = ([0; 46], [0; 4]);
+    for _ in 0..names {
+        file.read_exact(&mut header)?;
+        // The lengths of the name, the extra field and the comment.
+        let lengths = header.as_chunks::<2>().0.iter().skip(14).take(3);
+        let rest = lengths.map(|length| u64::from(u16::from_le_bytes(*length))).sum();
+        io::copy(&mut file.by_ref().take(rest), &mut io::sink())?;
+    }
+    file.read_exact(&mut signature)?;
+    Ok(signature == *b"PK\x01\x02")
+}
+
+fn damaged_zip<E>(_: E) -> OpenError {
+    OpenError::damaged("ZIP")
 }
 
 /// True if a file begins with a byte order mark of UTF-16.
@@ -84,20 +141,6 @@ impl<R: Seek> Seek for Rationed<'_, R> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::archive::{Archive, ArchiveEntry};
-
-    #[test]
-    fn an_archive_must_have_exactly_one_file() {
-        let unzipped = |names: &[&str]| {
-            let entry = |name: &&str| ArchiveEntry { name: (*name).to_owned(), bytes: 2, content: &b"OK"[..] };
-            let (mut packed, mut output) = (Vec::new(), Vec::new());
-            let archive = Archive { password: None };
-            archive.write(names.iter().map(entry), time::OffsetDateTime::UNIX_EPOCH, &mut packed).unwrap();
-            unzip(io::Cursor::new(packed), &mut output).map(|()| output).map_err(|error| error.to_string())
-        };
-        assert_eq!(unzipped(&["out/", "out/a"]).unwrap(), b"OK");
-        assert!(unzipped(&["a", "b"]).unwrap_err().contains("with 2 files"));
-    }
 
     #[test]
     fn utf16_is_converted_in_both_orders_unless_it_is_cut_off() {

@@ -56,6 +56,7 @@ fn only_a_whole_message_with_the_partners_signature_is_opened() {
     let open = |opener: &Opener, message: &[u8]| {
         let mut output = Vec::new();
         let opened = opener.open(message, &mut output).map_err(|error| error.to_string())?;
+        opener.require_signature(&opened).map_err(|error| error.to_string())?;
         assert!(output == content.as_bytes());
         Ok::<_, String>((opened.was_encrypted, opened.signed_by.is_some()))
     };
@@ -67,6 +68,9 @@ fn only_a_whole_message_with_the_partners_signature_is_opened() {
         ("-s -u stranger@", false),
         ("-s -z 0", false),
         ("-sa", false),
+        ("-se -r us@ --compress-algo bzip2", true),
+        ("-se -r us@ --compress-algo zip --textmode --throw-keyids", true),
+        ("-sec -r us@", true),
         ("--clearsign", false),
     ] {
         let message = gpg.run(&format!("-u bank@ {how} answer"));
@@ -82,6 +86,9 @@ fn only_a_whole_message_with_the_partners_signature_is_opened() {
         (&strict, &content.clone().into_bytes(), "no OpenPGP signature"),
         (&strict, &gpg.run("-u stranger@ -se -r us@ answer"), "signature is not valid"),
         (&strict, &gpg.run("-u bank@ -se -r stranger@ answer"), "does not open it"),
+        (&strict, &gpg.run("--rfc2440 --cipher-algo AES -e -r us@ answer"), "without integrity protection"),
+        (&strict, &gpg.run("-c answer"), "with a password"),
+        (&strict, &gpg.run("-u bank@ -ba answer"), "a signature without its file"),
         (&opener("wrong"), &unsigned, "decryption_passphrase_file"),
         (&Opener::default(), &unsigned, "set decryption_key_file"),
     ] {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio::sync::mpsc::Sender;
+use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_bundle::AnswerTerms;
 use waybill_envelope::Opened;
@@ -19,6 +20,7 @@ use waybill_rules::job::facts::Sha256;
 use waybill_spool::{Spool, SpoolFile};
 
 pub use self::keys::AnswerKeys;
+pub use self::opening::{AnswerReport, OpenedAnswer};
 use crate::bundle::{Bundle, LoadedReader};
 use crate::destination::Destination;
 use crate::sandbox::bindings::findings::FileKind;
@@ -33,6 +35,8 @@ use crate::sandbox::worlds::{CallIdentity, State, reader_settings};
 pub struct AnswerReading {
     /// False for a well-formed message of another kind, which has no findings.
     pub is_answer: bool,
+    /// The positions of the reports that are of another kind, from 0.
+    pub other_kinds: Vec<usize>,
     pub reader_digest: Sha256,
     /// The fingerprint of the key whose signature was verified.
     pub signed_by: Option<String>,
@@ -51,9 +55,11 @@ pub enum AnswerError {
 
 impl Bundle {
     /// Opens an answer as it was fetched, and sends its findings in chunks. They count only if this returns `Ok`.
-    /// What is decrypted and unpacked goes into `spool`.
+    /// An empty chunk stands between two reports of an archive.
+    /// What is decrypted and unpacked goes into `spool`. `index` is the reader's position in the manifest.
     pub fn read_answer<'a>(
         &'a self,
+        index: usize,
         destination: &'a Destination,
         name: &'a str,
         fetched: SpoolFile,
@@ -61,39 +67,57 @@ impl Bundle {
         findings: Sender<Vec<Finding>>,
     ) -> BoxFuture<'a, Result<AnswerReading, AnswerError>> {
         Box::pin(async move {
-            let (terms, reader) = self.reader()?;
-            let (content, Opened { was_encrypted, signed_by }) =
-                opening::open(terms, destination, fetched, spool).await?;
-            let is_answer = self.run_reader(destination, name, content, findings).await?;
-            Ok(AnswerReading { is_answer, reader_digest: reader.sha256, signed_by, was_encrypted })
+            let (terms, reader) = self.reader(index)?;
+            let mut answer = opening::open(terms, destination, fetched, spool).await?;
+            let (mut reports, mut other_kinds, mut time_left) = (0, Vec::new(), Duration::from_secs(terms.read_seconds));
+            while let Some(report) = answer.next_report().await? {
+                if reports > 0 && findings.send(Vec::new()).await.is_err() {
+                    return Err(AnswerError::Host("the findings are no longer recorded".to_owned()));
+                }
+                let began = Instant::now();
+                let read = self.run_reader(index, destination, name, report.content, findings.clone(), time_left).await;
+                let is_answer = read.map_err(|error| match (error, report.name) {
+                    (AnswerError::Unreadable(why), Some(file)) => {
+                        AnswerError::Unreadable(format!("nothing in the archive counts, because of its file {file:?}: {why}"))
+                    }
+                    (error, _) => error,
+                })?;
+                other_kinds.extend((!is_answer).then_some(reports));
+                (reports, time_left) = (reports + 1, time_left.saturating_sub(began.elapsed()));
+            }
+            let (is_answer, Opened { was_encrypted, signed_by }) = (other_kinds.len() < reports, answer.protection);
+            Ok(AnswerReading { is_answer, other_kinds, reader_digest: reader.sha256, signed_by, was_encrypted })
         })
     }
 
     /// The content of an answer as its reader gets it: decrypted, verified and unpacked.
     pub fn open_answer<'a>(
         &'a self,
+        index: usize,
         destination: &'a Destination,
         fetched: SpoolFile,
         spool: &'a Spool,
-    ) -> BoxFuture<'a, Result<SpoolFile, AnswerError>> {
-        Box::pin(async move { Ok(opening::open(self.reader()?.0, destination, fetched, spool).await?.0) })
+    ) -> BoxFuture<'a, Result<OpenedAnswer, AnswerError>> {
+        Box::pin(async move { opening::open(self.reader(index)?.0, destination, fetched, spool).await })
     }
 
-    fn reader(&self) -> Result<(&AnswerTerms, &LoadedReader), AnswerError> {
+    fn reader(&self, index: usize) -> Result<(&AnswerTerms, &LoadedReader), AnswerError> {
         let none = || AnswerError::Host("this host's bundle has no [answers]".to_owned());
-        self.manifest.answers().zip(self.prepared.reader.as_ref()).ok_or_else(none)
+        self.manifest.answers().get(index).zip(self.prepared.readers.get(index)).ok_or_else(none)
     }
 
     /// Returns true if the file is an answer.
     async fn run_reader(
         &self,
+        index: usize,
         destination: &Destination,
         name: &str,
         content: SpoolFile,
         findings: Sender<Vec<Finding>>,
+        timeout: Duration,
     ) -> Result<bool, AnswerError> {
         const CALL: &str = "read-answer";
-        let (terms, reader) = self.reader()?;
+        let (terms, reader) = self.reader(index)?;
         let identity =
             CallIdentity { partner: self.partner.as_str().into(), call: CALL, job: Uuid::nil(), attempt: Uuid::nil() };
         let (memory_bytes, usage) = (self.manifest.limits.memory_bytes(), Usage::new(CALL, destination.meter.clone()));
@@ -104,7 +128,7 @@ impl Bundle {
         let meanings = Arc::clone(&reader.meanings);
         state.reading = Some(Reading::new(content.clone(), meanings, findings, Arc::clone(&record), is_redacted));
         state.input = Some(content);
-        let timeout = Duration::from_secs(terms.read_seconds);
+        let seconds = terms.read_seconds;
         let (world, name, options) = (Arc::clone(&reader.world), name.to_owned(), reader_settings(&terms.options));
         let called =
             run(self.store(state), Bounds { timeout, limit: "read_seconds", stop: None }, |mut store| async move {
@@ -125,7 +149,7 @@ impl Bundle {
             Err(CallError::TimedOut { .. }) if record.waited() > timeout / 2 => {
                 return Err(AnswerError::Host("the findings were stored too slowly for `read_seconds`".to_owned()));
             }
-            Err(CallError::TimedOut { seconds, .. }) => format!(
+            Err(CallError::TimedOut { .. }) => format!(
                 "the reader did not finish within {seconds} s; if answers are that large, raise read_seconds under [answers] in partner.toml"
             ),
             Err(CallError::Failed { text, .. }) => format!("the reader cannot read it: {text}"),

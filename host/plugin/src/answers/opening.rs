@@ -1,10 +1,14 @@
 //! Takes the layers off an answer, each into a file of the spool: OpenPGP, then gzip or ZIP, then UTF-16.
+//!
+//! An archive has several reports. They are unpacked one after another, while the reader reads.
 
 use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::sync::OnceLock;
 
 use tokio::runtime::Handle;
-use tokio_util::sync::CancellationToken;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use waybill_bundle::{AnswerTerms, Packing};
 use waybill_envelope::{self as envelope, OpenError, Opened};
 use waybill_spool::{Spool, SpoolError, SpoolFile};
@@ -13,25 +17,59 @@ use super::{AnswerError, keys};
 use crate::destination::Destination;
 
 const BLOCK_BYTES: usize = 256 << 10;
+/// A partner may compress, sign and encrypt in a step each.
+const MOST_MESSAGES: usize = 3;
+
+/// What a reader gets in one call: the content of an answer, or one file of an archive.
+pub struct AnswerReport {
+    /// Its name in an archive of several files.
+    pub name: Option<String>,
+    pub content: SpoolFile,
+}
+
+/// An answer that is being opened. It is whole only once [`Self::next_report`] has returned `None`.
+pub struct OpenedAnswer {
+    reports: mpsc::Receiver<AnswerReport>,
+    thread: Option<JoinHandle<Result<Opened, AnswerError>>>,
+    /// It is known at the end.
+    pub(super) protection: Opened,
+    /// The thread must end too if the caller stops waiting.
+    _stop: DropGuard,
+}
+
+impl OpenedAnswer {
+    pub async fn next_report(&mut self) -> Result<Option<AnswerReport>, AnswerError> {
+        let report = self.reports.recv().await;
+        if let Some(thread) = self.thread.take_if(|_| report.is_none()) {
+            self.protection = thread.await.map_err(|error| match error.try_into_panic() {
+                Ok(_) => unreadable("it is damaged and cannot be opened; ask the partner to send it again"),
+                Err(error) => AnswerError::Host(error.to_string()),
+            })??;
+        }
+        Ok(report)
+    }
+}
 
 pub(super) async fn open(
     terms: &AnswerTerms,
     destination: &Destination,
     fetched: SpoolFile,
     spool: &Spool,
-) -> Result<(SpoolFile, Opened), AnswerError> {
-    let stop = CancellationToken::new();
-    // The thread must end too if the caller stops waiting.
-    let _stop_on_drop = stop.clone().drop_guard();
-    let empty = spool.create(0).map_err(|error| host(&error))?.finish().await.map_err(|error| host(&error))?;
-    let layers = Layers { terms: terms.clone(), destination: destination.clone(), in_spool: empty, stop };
-    let opening = tokio::task::spawn_blocking(move || layers.take_off(fetched));
-    opening.await.map_err(|error| match error.try_into_panic() {
-        Ok(_) => {
-            AnswerError::Unreadable("it is damaged and cannot be opened; ask the partner to send it again".to_owned())
-        }
-        Err(error) => AnswerError::Host(error.to_string()),
-    })?
+) -> Result<OpenedAnswer, AnswerError> {
+    let (stop, (sender, reports)) = (CancellationToken::new(), mpsc::channel(1));
+    let layers = Layers {
+        terms: terms.clone(),
+        destination: destination.clone(),
+        in_spool: spool.create(0).map_err(|error| host(&error))?.finish().await.map_err(|error| host(&error))?,
+        stop: stop.clone(),
+        failure: OnceLock::new(),
+        reports: sender,
+    };
+    let thread = tokio::task::spawn_blocking(move || {
+        let opened = layers.take_off(fetched);
+        layers.failure.get().map_or(opened, |why| Err(AnswerError::Host(why.clone())))
+    });
+    Ok(OpenedAnswer { reports, thread: Some(thread), protection: Opened::default(), _stop: stop.drop_guard() })
 }
 
 struct Layers {
@@ -40,63 +78,85 @@ struct Layers {
     /// Any file of the spool into which the layers are written.
     in_spool: SpoolFile,
     stop: CancellationToken,
+    /// The first failure to read the spool. It goes before any other, because a library takes it for a damaged file.
+    failure: OnceLock<String>,
+    reports: mpsc::Sender<AnswerReport>,
 }
 
 impl Layers {
-    fn take_off(&self, mut file: SpoolFile) -> Result<(SpoolFile, Opened), AnswerError> {
-        if file.bytes() > self.terms.most_bytes() {
+    fn take_off(&self, fetched: SpoolFile) -> Result<Opened, AnswerError> {
+        let mut room = self.terms.most_bytes();
+        if fetched.bytes() > room {
             return Err(self.too_large());
         }
-        // An author's sample may be the plain content of an answer.
-        let is_sample = self.destination.is_rehearsed();
-        let mut opened = Opened::default();
-        if envelope::is_openpgp(&start(&file)?) || (self.terms.signed_by.is_some() && !is_sample) {
-            let opener =
-                keys::opener(&self.destination, &self.terms).map_err(|error| AnswerError::Unreadable(error.why))?;
-            (file, opened) = self.convert(&file, |input, output| opener.open(input, output))?;
-        }
+        let (file, opened) = self.open_messages(fetched)?;
         let begins = start(&file)?;
         let found = [(Packing::Gzip, envelope::is_gzip(&begins)), (Packing::Zip, envelope::is_zip(&begins))];
         match (self.terms.unpack, found.into_iter().find_map(|(packing, is_it)| is_it.then_some(packing))) {
             (Some(Packing::Gzip), Some(Packing::Gzip)) => {
-                file = self.convert(&file, |input, output| envelope::gunzip(input, output))?.0;
+                self.hand_over(None, self.write(room, |output| envelope::gunzip(self.input(&file), output))?.0)
             }
-            (Some(Packing::Zip), Some(Packing::Zip)) => {
-                file = self.convert(&file, |input, output| envelope::unzip(input, output))?.0;
-            }
+            (Some(Packing::Zip), Some(Packing::Zip)) => envelope::unzip(self.input(&file), |mut packed| {
+                let (content, ()) = self.write(room, |output| packed.write_to(output))?;
+                room = room.saturating_sub(content.bytes());
+                self.hand_over(packed.name, content)
+            }),
             // A reader of workbooks, for example, wants the archive itself.
-            (None, _) => {}
-            (Some(_), None) if is_sample => {}
-            (Some(_), _) => {
-                let why = "it is not packed as `unpack` under [answers] in partner.toml says; correct that, or ask the partner";
-                return Err(AnswerError::Unreadable(why.to_owned()));
-            }
-        }
-        if envelope::is_utf16(&start(&file)?) {
-            file = self.convert(&file, |input, output| envelope::utf16_to_utf8(input, output))?.0;
-        }
-        Ok((file, opened))
+            (None, _) => self.hand_over(None, file),
+            (Some(_), None) if self.destination.is_rehearsed() => self.hand_over(None, file),
+            (Some(_), _) => Err(unreadable(
+                "it is not packed as `unpack` under [answers] in partner.toml says; correct that, or ask the partner",
+            )),
+        }?;
+        Ok(opened)
     }
 
-    /// Takes off one layer. A failure of the spool comes first, because the converter takes it for a damaged file.
-    fn convert<T>(
+    fn open_messages(&self, mut file: SpoolFile) -> Result<(SpoolFile, Opened), AnswerError> {
+        let mut all = Opened::default();
+        // An author's sample may be the plain content of an answer.
+        if !envelope::is_openpgp(&start(&file)?) && (self.terms.signed_by.is_none() || self.destination.is_rehearsed()) {
+            return Ok((file, all));
+        }
+        let opener = keys::opener(&self.destination, &self.terms).map_err(|error| AnswerError::Unreadable(error.why))?;
+        for _ in 0..MOST_MESSAGES {
+            let (content, one) = self.write(self.terms.most_bytes(), |output| opener.open(self.input(&file), output))?;
+            all = Opened { was_encrypted: all.was_encrypted || one.was_encrypted, signed_by: all.signed_by.or(one.signed_by) };
+            if !envelope::is_openpgp(&start(&content)?) {
+                opener.require_signature(&all)?;
+                return Ok((content, all));
+            }
+            file = content;
+        }
+        Err(unreadable("it has more than three OpenPGP messages inside each other; ask the partner to sign and encrypt it once"))
+    }
+
+    fn hand_over(&self, name: Option<String>, mut content: SpoolFile) -> Result<(), AnswerError> {
+        if envelope::is_utf16(&start(&content)?) {
+            content = self.write(self.terms.most_bytes(), |output| envelope::utf16_to_utf8(self.input(&content), output))?.0;
+        }
+        self.reports.blocking_send(AnswerReport { name, content }).map_err(|_| AnswerError::Host("the opening was stopped".to_owned()))
+    }
+
+    fn input<'a>(&'a self, file: &'a SpoolFile) -> BufReader<Input<'a>> {
+        BufReader::with_capacity(BLOCK_BYTES, Input { file, offset: 0, failure: &self.failure, stop: &self.stop })
+    }
+
+    /// Writes what lies under one layer into the spool.
+    fn write<T>(
         &self,
-        file: &SpoolFile,
-        converter: impl FnOnce(BufReader<Input<'_>>, &mut dyn Write) -> Result<T, OpenError>,
+        most_bytes: u64,
+        converter: impl FnOnce(&mut dyn Write) -> Result<T, OpenError>,
     ) -> Result<(SpoolFile, T), AnswerError> {
-        let (failure, mut converted) = (OnceLock::new(), None);
-        let input = Input { file, offset: 0, failure: &failure, stop: &self.stop };
-        let written = self.in_spool.derive(self.terms.most_bytes(), |output| {
-            converted = Some(converter(BufReader::with_capacity(BLOCK_BYTES, input), output));
+        let mut converted = None;
+        let written = self.in_spool.derive(most_bytes, |output| {
+            converted = Some(converter(output));
             Ok(())
         });
-        match (failure.into_inner(), written, converted) {
-            (Some(why), ..) => Err(AnswerError::Host(why)),
-            (None, Err(SpoolError::TooLarge { .. }), _) => Err(self.too_large()),
-            (None, Err(error), _) => Err(host(&error)),
-            (None, Ok(file), Some(Ok(result))) => Ok((file, result)),
-            (None, Ok(_), Some(Err(error))) => Err(AnswerError::Unreadable(error.to_string())),
-            (None, Ok(_), None) => Err(AnswerError::Host("the answer was not opened".to_owned())),
+        match (written, converted) {
+            (Err(SpoolError::TooLarge { .. }), _) => Err(self.too_large()),
+            (Err(error), _) => Err(host(&error)),
+            (Ok(file), Some(result)) => Ok((file, result?)),
+            (Ok(_), None) => Err(AnswerError::Host("the answer was not opened".to_owned())),
         }
     }
 
@@ -110,6 +170,16 @@ impl Layers {
 
 fn start(file: &SpoolFile) -> Result<Vec<u8>, AnswerError> {
     Handle::current().block_on(file.read_at(0, 256)).map(Vec::from).map_err(|error| host(&error))
+}
+
+impl From<OpenError> for AnswerError {
+    fn from(error: OpenError) -> Self {
+        Self::Unreadable(error.to_string())
+    }
+}
+
+fn unreadable(why: &str) -> AnswerError {
+    AnswerError::Unreadable(why.to_owned())
 }
 
 fn host(error: &SpoolError) -> AnswerError {

@@ -89,6 +89,7 @@ pub(super) fn runs(&(id, place, words): &Entry, terms: &ApiTerms) -> Vec<ApiFaul
     let routes: Vec<Option<&String>> = match place {
         Place::Stage(_) => terms.stage.keys().map(Some).collect(),
         Place::KeyTaken | Place::Status(_) if terms.status.is_none() => Vec::new(),
+        Place::KeyTaken if terms.asks_by_id() => Vec::new(),
         Place::Commit(Mishap::Refused) if terms.commit.refused.is_empty() => Vec::new(),
         _ => vec![None],
     };

@@ -1,10 +1,12 @@
 //! Delivers a case to a simulated API under each fault, and judges the host's conclusions by that API's log.
 //!
 //! The API has the manifest's routes, and answers those that prepare the commit as the case says. It does not know what
-//! the partner expects in a body, so it finds a plugin that mishandles failures, but not one that misreads their guide.
+//! the partner expects in a body, so a person reviews the requests in a golden file.
 
 mod fault;
 mod partner;
+mod replies;
+mod transcript;
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -13,6 +15,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use toml::de::DeTable;
 use uuid::Uuid;
+use waybill_rules::job::model::ClaimedJob;
 use waybill_attempt::{self as attempt, AttemptContext, AttemptRecord, SharedResources, StopSignal};
 use waybill_remote::{
     self as remote, Account, ConnectError, Names, ScratchNames, Session, SessionCache, SessionLimits,
@@ -28,7 +31,7 @@ use crate::fault::{Fault, Oddity};
 use crate::kept_bytes::KeptBytes;
 use crate::record::{MemoryRecord, Outcome, RecordFaults};
 use crate::report::{Check, FaultReport};
-use crate::runner::{self, CaseRunner, Run};
+use crate::runner::{CaseRunner, Run};
 use crate::truth::{Judged, Truth};
 use crate::{Options, Progress, RehearsalError, findings, golden, later};
 
@@ -59,21 +62,18 @@ pub(super) async fn deliver_all(
     options: &Options,
 ) -> Result<Deliveries, RehearsalError> {
     let (faults, mut all) = (selected(terms, options)?, Deliveries::default());
-    let Some(file) = files.first().filter(|_| runner.members.get().is_none()) else {
+    let Some(file) = files.first().filter(|file| file.key.is_some() || runner.members.get().is_none()) else {
         let says = "an API gets one file for each delivery key; pack the set with `compress = \"zip\"`";
         all.checks.push(Check::bad("deliveries", says.to_owned()));
         return Ok(all);
     };
     options.tell(Progress::Case { name: &runner.case.name, deliveries: faults.len() });
     for fault in faults {
-        let partner = Arc::new(Partner {
-            terms: terms.clone(),
-            replies: runner.case.replies.clone(),
-            fault,
-            file: golden::bytes(&file.file).await?,
-            log: Mutex::default(),
-        });
-        let mut run = deliver(runner, file, &partner).await?;
+        if fault.place == Place::Nowhere {
+            all.checks.push(Box::pin(compare_requests(runner, terms, file, &fault, options.bless)).await?);
+        }
+        let partner = partner(runner, terms, file, fault).await?;
+        let mut run = deliver(runner, file, &partner, Uuid::new_v4()).await?;
         all.faults.push(report(runner, &run, &partner));
         all.calls.append(&mut run.calls);
         options.tell(Progress::Delivered);
@@ -81,9 +81,46 @@ pub(super) async fn deliver_all(
     Ok(all)
 }
 
-async fn deliver(runner: &CaseRunner, file: &KeptBytes, partner: &Arc<Partner>) -> Result<Run, RehearsalError> {
+async fn partner(runner: &CaseRunner, terms: &ApiTerms, file: &KeptBytes, fault: ApiFault) -> Result<Arc<Partner>, RehearsalError> {
+    Ok(Arc::new(Partner {
+        terms: terms.clone(),
+        replies: runner.case.replies.clone(),
+        fault,
+        file: golden::bytes(&file.file).await?,
+        log: Mutex::default(),
+    }))
+}
+
+/// Delivers twice without a fault, and compares what both runs have sent with the golden file.
+async fn compare_requests(
+    runner: &CaseRunner,
+    terms: &ApiTerms,
+    file: &KeptBytes,
+    plain: &ApiFault,
+    bless: bool,
+) -> Result<Check, RehearsalError> {
+    let path = &runner.case.requests;
+    if !bless && !path.exists() {
+        let says = format!("the requests are not checked; --bless writes them to tests/golden/{}.requests for you to review", runner.case.name);
+        return Ok(Check::good("warning", says));
+    }
+    let mut runs = [String::new(), String::new()];
+    for text in &mut runs {
+        let (partner, attempt) = (partner(runner, terms, file, plain.clone()).await?, Uuid::new_v4());
+        deliver(runner, file, &partner, attempt).await?;
+        *text = transcript::of(&partner.log().requests, &partner.file, file.file.sha256(), &attempt.to_string());
+    }
+    let mut sent = transcript::common(&runs[0], &runs[1]);
+    // Git or an editor may have changed the ends of its lines.
+    if std::fs::read(path).is_ok_and(|saved| saved.contains(&b'\r')) {
+        sent = sent.replace('\n', "\r\n");
+    }
+    golden::compare("requests", "what was sent", path, sent.as_bytes(), bless)
+}
+
+async fn deliver(runner: &CaseRunner, file: &KeptBytes, partner: &Arc<Partner>, attempt_id: Uuid) -> Result<Run, RehearsalError> {
     let (began, manifest, place) = (Instant::now(), &runner.bundle.manifest, partner.fault.place);
-    let (job, expected) = (runner::job(&runner.case, Uuid::new_v4()), file.facts());
+    let (job, expected) = (ClaimedJob { attempt: attempt_id, ..runner.job_sending(&file.name) }, file.facts());
     let unnamed = |error: waybill_rules::job::names::NameError| RehearsalError::Names { why: error.to_string() };
     let names = Names::mint(&manifest.contract, None, &file.name, &job.delivery_key, &job.attempt.to_string())
         .map_err(unnamed)?;
@@ -145,7 +182,7 @@ async fn deliver(runner: &CaseRunner, file: &KeptBytes, partner: &Arc<Partner>) 
 /// An account without credentials at a port of this machine.
 fn account(port: u16, terms: &ApiTerms) -> Result<Account, ConnectError> {
     let server = format!("http://127.0.0.1:{port}");
-    let keys = format!("url = {server:?}");
+    let keys = format!("url = {server:?}\npresigned_origins = [{server:?}]");
     let account =
         DeTable::parse(&keys).ok().and_then(|keys| Account::read(keys, Path::new(".")).ok()?.with_routes(terms));
     account.ok_or_else(|| ConnectError::Protocol { server, why: "its address was not accepted".to_owned() })
@@ -156,7 +193,7 @@ fn report(runner: &CaseRunner, run: &Run, partner: &Partner) -> FaultReport {
     if log.commits.len() > 1 {
         report.wrong.push("the commit was sent more than once".to_owned());
     }
-    if log.commits.iter().any(|key| key.as_ref() != Some(&runner.case.key)) {
+    if log.commits.iter().any(|key| key.as_ref() != Some(&runner.job_sending(&run.expected.name).delivery_key)) {
         report.wrong.push("the commit did not have the delivery key as its idempotency key".to_owned());
     }
     if partner.fault.place == Place::KeyTaken && log.writes > 0 {

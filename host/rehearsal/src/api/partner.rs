@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use serde_json::json;
 use waybill_rules::api::{ApiTerms, MADE_UP_KEY, PartnerRoute};
 use waybill_simulated::http::{Reply, Request};
 
 use super::fault::{ApiFault, Mishap, Place};
+use super::replies::{presigned_target, proving, with_kept_fields};
 use crate::case::RouteReply;
 
 pub(super) struct Partner {
@@ -24,6 +24,8 @@ pub(super) struct Partner {
 #[derive(Debug, Default)]
 pub(super) struct Log {
     pub has_struck: bool,
+    /// Each request with the name of its route, apart from those for the status.
+    pub requests: Vec<(String, Request)>,
     /// The idempotency key of each request to the commit, whether or not it took effect.
     pub commits: Vec<Option<String>>,
     /// How many commits took effect.
@@ -38,16 +40,21 @@ pub(super) struct Log {
 
 impl Partner {
     pub fn answer(&self, request: &Request) -> Option<Reply> {
-        let is = |route: &PartnerRoute| route.matches(&request.method, &request.target);
+        let is = |route: &PartnerRoute| match route.address() {
+            Some(field) => route.method() == request.method && request.target == presigned_target(field),
+            None => route.matches(&request.method, &request.target),
+        };
+        let host = request.header("host").unwrap_or_default();
         let mut named = self.terms.stage.iter().chain(&self.terms.look);
         let mut log = self.log();
         if is(&self.terms.commit) {
             log.writes += 1;
+            log.requests.push(("commit".to_owned(), request.clone()));
             log.commits.push(request.header(&self.terms.idempotency_header).map(str::to_owned));
             let mishap = if let Place::Commit(mishap) = self.fault.place { Some(mishap) } else { None };
             self.meet(mishap, request, &mut log, |log| {
                 log.deliveries += 1;
-                proving(&self.terms.commit, true)
+                with_kept_fields(proving(&self.terms.commit, true), false, &self.terms.commit, &self.terms, host)
             })
         } else if let Some(route) = self.terms.status.as_ref().filter(|route| is(route)) {
             if is_probe(request) {
@@ -58,7 +65,8 @@ impl Partner {
                 log.has_struck |= self.fault.place == Place::KeyTaken;
                 proving(route, log.deliveries > 0 || self.fault.place == Place::KeyTaken)
             })
-        } else if let Some((name, _)) = named.find(|(_, route)| is(route)) {
+        } else if let Some((name, route)) = named.find(|(_, route)| is(route)) {
+            log.requests.push((name.clone(), request.clone()));
             log.writes += usize::from(self.terms.stage.contains_key(name));
             let mishap = match self.fault.place {
                 Place::Stage(mishap) if self.fault.route.as_ref() == Some(name) => Some(mishap),
@@ -66,7 +74,7 @@ impl Partner {
             };
             let RouteReply { status, headers, body } = self.replies.get(name).cloned().unwrap_or_default();
             let reply = Reply { status: status.unwrap_or(200), headers: headers.into_iter().collect(), body };
-            self.meet(mishap, request, &mut log, |_| reply)
+            self.meet(mishap, request, &mut log, |_| with_kept_fields(reply, self.replies.contains_key(name), route, &self.terms, host))
         } else {
             Some(Reply::new(404, "there is no such route"))
         }
@@ -115,14 +123,4 @@ impl Partner {
 fn is_probe(request: &Request) -> bool {
     let mut texts = request.headers.iter().map(|(_, value)| value).chain([&request.target]);
     texts.any(|text| text.contains(MADE_UP_KEY))
-}
-
-/// The reply by which a route says that the partner has the delivery, or does not have it.
-fn proving(route: &PartnerRoute, has_it: bool) -> Reply {
-    if let Some(status) = route.absent.first().filter(|_| !has_it) {
-        return Reply::new(*status, "");
-    }
-    let value = if has_it { route.delivered_values.first() } else { route.absent_values.first() };
-    let nested = |field: &String| field.rsplit('.').fold(json!(value), |inner, key| json!({ key: inner })).to_string();
-    Reply::new(route.delivered.first().copied().unwrap_or(200), route.field.as_ref().map(nested).unwrap_or_default())
 }

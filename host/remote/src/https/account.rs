@@ -1,5 +1,6 @@
 //! An account at an API. It refers to its secrets, and holds none.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -14,10 +15,14 @@ use crate::transport::asked_wait::AskedWait;
 pub(super) struct ApiAccount {
     pub url: Url,
     pub login: Option<ApiLogin>,
+    pub token_terms: TokenTerms,
+    /// The name and the value of a secret header beside the login, such as a gateway's key.
+    pub second_token: Option<(String, SecretRef)>,
     /// Our certificate's file, and its private key.
     pub client_certificate: Option<(PathBuf, SecretRef)>,
     pub ca_file: Option<PathBuf>,
     pub proxy: Option<Proxy>,
+    pub presigned_origins: Vec<StoreAddress>,
     /// `None` until the manifest has been joined with the account.
     pub routes: Option<Arc<ApiTerms>>,
 }
@@ -52,6 +57,15 @@ pub(super) struct OAuthClient {
     pub scope: Option<String>,
     /// The id and the secret are fields of the form, and not a header.
     pub secret_in_body: bool,
+}
+
+/// How a token of OAuth is asked for and presented, beyond the standard. This is no part of a login's identity.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct TokenTerms {
+    pub fields: BTreeMap<String, String>,
+    pub headers: BTreeMap<String, String>,
+    /// Without it, the token is a bearer token.
+    pub token_header: Option<String>,
 }
 
 impl ApiAccount {

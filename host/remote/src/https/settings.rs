@@ -1,5 +1,6 @@
 //! The keys of a destination that is an API, and what the rest of the host may know about it.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -8,9 +9,10 @@ use hyper::header::HeaderName;
 use serde::Deserialize;
 use waybill_rules::api::ApiTerms;
 
-use super::account::{ApiAccount, ApiLogin, OAuthClient, Url};
+use super::account::{ApiAccount, ApiLogin, OAuthClient, TokenTerms, Url};
 use super::session::Session;
 use crate::account::endpoint::SecretRef;
+use crate::account::store_address::StoreAddress;
 use crate::account::written::{SettingFault, WrittenProxy, WrittenSecret};
 use crate::error::ConnectError;
 use crate::transport::asked_wait::AskedWait;
@@ -18,6 +20,12 @@ use crate::transport::connector::{AccountFacts, AccountKey, AccountKeyPurpose, C
 use crate::transport::limits::SessionLimits;
 use crate::transport::requests::Transport;
 use crate::transport::settings::{Settings, required_text};
+
+/// The headers that say where a request goes and how it is framed.
+const FRAMING_HEADERS: [&str; 7] =
+    ["connection", "content-length", "content-type", "expect", "host", "transfer-encoding", "upgrade"];
+/// The fields of a request for a token that are secrets.
+const SECRET_FIELDS: [&str; 4] = ["client_assertion", "client_secret", "password", "refresh_token"];
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -35,10 +43,19 @@ pub(crate) struct WrittenApi {
     oauth_secret_env: Option<String>,
     oauth_scope: Option<String>,
     oauth_secret_in_body: Option<bool>,
+    #[serde(default)]
+    oauth_fields: BTreeMap<String, String>,
+    #[serde(default)]
+    oauth_headers: BTreeMap<String, String>,
+    second_token_header: Option<String>,
+    second_token_file: Option<PathBuf>,
+    second_token_env: Option<String>,
     client_certificate_file: Option<PathBuf>,
     client_key_file: Option<PathBuf>,
     client_key_env: Option<String>,
     ca_file: Option<PathBuf>,
+    #[serde(default)]
+    presigned_origins: Vec<String>,
     proxy: Option<String>,
     proxy_password_file: Option<PathBuf>,
     proxy_password_env: Option<String>,
@@ -58,9 +75,10 @@ impl Settings for WrittenApi {
         if logins.next().is_some() {
             return Err(SettingFault::new(
                 "url",
-                "there are two ways to log in: keep one of a user, a token and OAuth",
+                "there are two ways to log in: keep one of a user, a token and OAuth; for a further secret header, set second_token_header and second_token_file",
             ));
         }
+        let (token_terms, second_token) = (self.token_terms()?, self.second_token(login.is_some(), bundle)?);
         let key = WrittenSecret::new(self.client_key_file.as_deref(), self.client_key_env.as_deref());
         let client_certificate = match (&self.client_certificate_file, key.key("client_key", bundle)?) {
             (None, None) => None,
@@ -73,7 +91,9 @@ impl Settings for WrittenApi {
         if !url.origin.secure && (proxy.is_some() || client_certificate.is_some()) {
             return Err(SettingFault::new("url", "a proxy and a client certificate need a `url` with `https://`"));
         }
-        Ok(Arc::new(ApiAccount { url, login, client_certificate, ca_file, proxy, routes: None }))
+        let origins: Result<_, _> = self.presigned_origins.iter().map(|origin| StoreAddress::parse(origin)).collect();
+        let presigned_origins = origins.map_err(|what| SettingFault::new("presigned_origins", format!("each of `presigned_origins` {what}")))?;
+        Ok(Arc::new(ApiAccount { url, login, token_terms, second_token, client_certificate, ca_file, proxy, presigned_origins, routes: None }))
     }
 }
 
@@ -94,19 +114,17 @@ impl WrittenApi {
         let token =
             WrittenSecret::new(self.token_file.as_deref(), self.token_env.as_deref()).password("token", bundle)?;
         match (token, self.token_header.clone()) {
-            (None, None) => Ok(None),
-            (None, Some(_)) => Err(SettingFault::new("token_header", "there is no token: set token_file or token_env")),
-            (Some(_), Some(header)) if HeaderName::try_from(header.as_str()).is_err() => Err(SettingFault::new(
-                "token_header",
-                "`token_header` must be just the header's name, such as X-Api-Key",
-            )),
+            (None, Some(_)) if self.oauth_url.is_none() => {
+                Err(SettingFault::new("token_header", "there is no token: set token_file, token_env or `oauth_url`"))
+            }
+            (None, _) => Ok(None),
             (Some(token), header) => Ok(Some(ApiLogin::Token { token, header })),
         }
     }
 
     fn oauth(&self, bundle: &Path) -> Result<Option<ApiLogin>, SettingFault> {
         let secret = WrittenSecret::new(self.oauth_secret_file.as_deref(), self.oauth_secret_env.as_deref());
-        let has_options = self.oauth_scope.is_some() || self.oauth_secret_in_body.is_some();
+        let has_options = self.oauth_scope.is_some() || self.oauth_secret_in_body.is_some() || !self.oauth_fields.is_empty() || !self.oauth_headers.is_empty();
         match (&self.oauth_url, self.oauth_client.as_deref(), secret.password("oauth_secret", bundle)?) {
             (None, None, None) if !has_options => Ok(None),
             (Some(address), id @ Some(_), Some(secret)) => Ok(Some(ApiLogin::OAuth(OAuthClient {
@@ -119,6 +137,58 @@ impl WrittenApi {
             _ => Err(incomplete("OAuth", "`oauth_url`, `oauth_client`", "oauth_secret")),
         }
     }
+
+    fn token_terms(&self) -> Result<TokenTerms, SettingFault> {
+        self.token_header.iter().try_for_each(|name| check_header("token_header", name))?;
+        if let Some(field) = SECRET_FIELDS.iter().find(|field| self.oauth_fields.contains_key(**field)) {
+            let what = format!(
+                "`{field}` would put a secret into this file; only the client's secret can be sent, with oauth_secret_file and `oauth_secret_in_body = true`"
+            );
+            return Err(SettingFault::new("oauth_fields", what));
+        }
+        for (name, value) in &self.oauth_headers {
+            check_header("oauth_headers", name)?;
+            let what = if name.eq_ignore_ascii_case("authorization") {
+                "the host makes the header Authorization of `oauth_client` and its secret; remove it here"
+            } else if !value.is_ascii() || value.contains(char::is_control) {
+                "each value of `oauth_headers` must be one line of ASCII"
+            } else {
+                continue;
+            };
+            return Err(SettingFault::new("oauth_headers", what));
+        }
+        Ok(TokenTerms {
+            fields: self.oauth_fields.clone(),
+            headers: self.oauth_headers.clone(),
+            token_header: self.token_header.clone(),
+        })
+    }
+
+    fn second_token(&self, has_login: bool, bundle: &Path) -> Result<Option<(String, SecretRef)>, SettingFault> {
+        const KEY: &str = "second_token_header";
+        let token = WrittenSecret::new(self.second_token_file.as_deref(), self.second_token_env.as_deref());
+        let first_header = self.token_header.as_deref().unwrap_or("authorization");
+        match (&self.second_token_header, token.password("second_token", bundle)?) {
+            (None, None) => Ok(None),
+            (Some(_), Some(_)) if !has_login => {
+                Err(SettingFault::new(KEY, "this is the only secret header, so set `token_header` and token_file instead"))
+            }
+            (Some(name), Some(_)) if name.eq_ignore_ascii_case(first_header) => {
+                Err(SettingFault::new(KEY, "the login uses this header already; name another"))
+            }
+            (Some(name), Some(token)) => check_header(KEY, name).map(|()| Some((name.clone(), token))),
+            _ => Err(incomplete("a second token", "`second_token_header`", "second_token")),
+        }
+    }
+}
+
+fn check_header(key: &str, name: &str) -> Result<(), SettingFault> {
+    let what = match HeaderName::try_from(name) {
+        Err(_) => format!("a header in `{key}` must be just the header's name, such as X-Api-Key"),
+        Ok(name) if FRAMING_HEADERS.contains(&name.as_str()) => format!("the host sets {name}; remove it from `{key}`"),
+        Ok(_) => return Ok(()),
+    };
+    Err(SettingFault::new(key, what))
 }
 
 fn url(key: &str, text: &str) -> Result<Url, SettingFault> {
@@ -150,7 +220,12 @@ impl Connector for ApiAccount {
             folder: format!("{}/", self.url.path),
             server: self.url.origin.to_string(),
             certificate_files: self.ca_file.iter().chain(own_certificate).cloned().collect(),
-            digested: serde_json::json!({ "url": self.url.to_string(), "user": user.flatten() }),
+            digested: if self.presigned_origins.is_empty() {
+                serde_json::json!({ "url": self.url.to_string(), "user": user.flatten() })
+            } else {
+                let origins: Vec<_> = self.presigned_origins.iter().map(ToString::to_string).collect();
+                serde_json::json!({ "url": self.url.to_string(), "user": user.flatten(), "presigned_origins": origins })
+            },
             checked_identity: Some(serde_json::json!([secret.map(SecretRef::place), status]).to_string()),
             routes: Some(self.routes.as_deref().map(ApiTerms::in_words).unwrap_or_default()),
             login,
@@ -168,7 +243,8 @@ impl Connector for ApiAccount {
             ApiLogin::Token { .. } | ApiLogin::OAuth(_) => (AccountKeyPurpose::Token, login.user_and_secret().1),
         });
         let of_certificate = self.client_certificate.iter().map(|(_, key)| (AccountKeyPurpose::Login, key));
-        let described = of_login.chain(of_certificate).map(|(purpose, secret)| AccountKey {
+        let second = self.second_token.iter().map(|(_, token)| (AccountKeyPurpose::Token, token));
+        let described = of_login.chain(second).chain(of_certificate).map(|(purpose, secret)| AccountKey {
             kept_in: Some(secret.place()),
             problem: secret.read().err().map(|error| error.to_string()),
             ..AccountKey::new(purpose)

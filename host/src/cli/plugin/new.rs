@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
-use clap::ValueEnum;
 use waybill_bundle::World;
 
 use super::sdk;
-use super::template::{self, Language};
+use super::template::{self, Language, Parts};
 use crate::cli::output::{Ended, Output};
 
 pub(super) const HELP: &str = "\
@@ -16,6 +15,7 @@ Examples:
   waybill plugin new acme --language python
   waybill plugin new partners/acme --language rust --part destination --partner acme
   waybill plugin new acme --language rust --part answers
+  waybill plugin new acme --language typescript --part api
   mkdir acme && cd acme && waybill plugin new . --language rust
 
 Then: waybill plugin build acme && waybill plugin test acme
@@ -38,27 +38,10 @@ pub(in crate::cli) struct New {
     partner: Option<String>,
 }
 
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum Parts {
-    /// Makes the file from rows.
-    Builder,
-    /// Names and delivers the file.
-    Destination,
-    /// A builder and a destination plugin.
-    Both,
-    /// Reads the partner's answers.
-    Answers,
-}
-
 impl New {
     pub fn run(self, output: Output) -> anyhow::Result<Ended> {
         let directory = self.directory;
-        let parts: &[World] = match self.part {
-            Parts::Builder => &[World::Builder],
-            Parts::Destination => &[World::Destination],
-            Parts::Both => &[World::Builder, World::Destination],
-            Parts::Answers => &[World::Answers],
-        };
+        let parts = self.part.worlds();
         let partner = self.partner.or_else(|| name_of(&directory)).unwrap_or_default();
         let refused = if is_usable(&partner) {
             occupied(&directory)?
@@ -72,7 +55,7 @@ impl New {
             output.answer(&document, || format!("Refused: {why}"))?;
             return Ok(Ended::Refused);
         }
-        let files = template::files(&partner, self.language, parts)?;
+        let files = template::files(&partner, self.language, self.part)?;
         write_whole(&directory, &files)?;
         let authors: Vec<_> = files.keys().filter(|path| !path.starts_with(sdk::FOLDER)).collect();
         let document = serde_json::json!({

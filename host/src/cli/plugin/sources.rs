@@ -39,7 +39,7 @@ pub(super) fn outdated(bundle: &Path) -> Vec<String> {
         let named = manifest.as_ref().and_then(|manifest| match part {
             World::Builder => Some(&manifest.builder),
             World::Destination => Some(&manifest.destination),
-            World::Answers => manifest.answers().map(|answers| &answers.reader),
+            World::Answers => manifest.answers().iter().map(|one| &one.reader).max_by_key(|one| one.file == component),
         });
         let is_a_members = manifest.iter().flat_map(Manifest::member_builders).any(|one| one.file == component);
         if named.and_then(waybill_bundle::ComponentFile::builtin).is_some() && !is_a_members {

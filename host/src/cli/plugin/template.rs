@@ -19,12 +19,40 @@ pub(super) enum Language {
     Python,
 }
 
+/// The plugins that a new bundle has sources for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Parts {
+    /// Makes the file from rows.
+    Builder,
+    /// Names and delivers the file.
+    Destination,
+    /// Delivers the file to an API, in requests that settings cannot express.
+    Api,
+    /// A builder and a destination plugin.
+    Both,
+    /// Reads the partner's answers.
+    Answers,
+}
+
+impl Parts {
+    pub const fn worlds(self) -> &'static [World] {
+        match self {
+            Self::Builder => &[World::Builder],
+            Self::Destination | Self::Api => &[World::Destination],
+            Self::Both => &[World::Builder, World::Destination],
+            Self::Answers => &[World::Answers],
+        }
+    }
+}
+
 /// What a new bundle has in one language.
 struct Starter {
     /// The path of a plugin's source, within its folder.
     source: &'static str,
     builder: &'static str,
     destination: &'static str,
+    /// The destination plugin for an API.
+    api: &'static str,
     answers: &'static str,
     /// The other files of each plugin's folder.
     beside: &'static [(&'static str, &'static str)],
@@ -36,6 +64,7 @@ const RUST: Starter = Starter {
     source: "src/lib.rs",
     builder: include_str!("template/rust/builder.rs.txt"),
     destination: include_str!("template/rust/destination.rs.txt"),
+    api: include_str!("template/rust/api.rs.txt"),
     answers: include_str!("template/rust/answers.rs.txt"),
     beside: &[("Cargo.toml", include_str!("template/rust/plugin.toml"))],
     steps: include_str!("template/rust/steps.md"),
@@ -45,6 +74,7 @@ const JAVASCRIPT: Starter = Starter {
     source: "@PART@.js",
     builder: include_str!("template/javascript/builder.js"),
     destination: include_str!("template/javascript/destination.js"),
+    api: include_str!("template/javascript/api.js"),
     answers: include_str!("template/javascript/answers.js"),
     beside: &[("package.json", include_str!("template/javascript/package.json"))],
     steps: include_str!("template/javascript.md"),
@@ -54,6 +84,7 @@ const TYPESCRIPT: Starter = Starter {
     source: "@PART@.ts",
     builder: include_str!("template/typescript/builder.ts"),
     destination: include_str!("template/typescript/destination.ts"),
+    api: include_str!("template/typescript/api.ts"),
     answers: include_str!("template/typescript/answers.ts"),
     beside: &[
         ("package.json", include_str!("template/javascript/package.json")),
@@ -66,6 +97,7 @@ const PYTHON: Starter = Starter {
     source: "@PART@.py",
     builder: include_str!("template/python/builder.py"),
     destination: include_str!("template/python/destination.py"),
+    api: include_str!("template/python/api.py"),
     answers: include_str!("template/python/answers.py"),
     beside: &[("requirements.txt", include_str!("template/python/requirements.txt"))],
     steps: include_str!("template/python.md"),
@@ -87,8 +119,9 @@ pub(super) fn source(language: Language, part: World) -> String {
     format!("@PART@/{}", language.starter().source).replace("@PART@", part.name())
 }
 
-/// Every file of a new bundle, by its path in it. `own` are the parts that get a plugin of their own.
-pub(super) fn files(partner: &str, language: Language, own: &[World]) -> anyhow::Result<BTreeMap<PathBuf, String>> {
+/// Every file of a new bundle, by its path in it.
+pub(super) fn files(partner: &str, language: Language, parts: Parts) -> anyhow::Result<BTreeMap<PathBuf, String>> {
+    let own = parts.worlds();
     let (extension, golden) = if own.contains(&World::Builder) {
         ("txt", include_str!("template/golden.txt"))
     } else {
@@ -98,15 +131,23 @@ pub(super) fn files(partner: &str, language: Language, own: &[World]) -> anyhow:
     let mut add = |path: &str, text: &str| {
         files.insert(PathBuf::from(path), text.replace("@PARTNER@", partner).replace("@EXTENSION@", extension));
     };
-    add("partner.toml", &manifest(own));
+    let account = if parts == Parts::Api {
+        add("partner.toml", &manifest(include_str!("template/api/partner.toml"), own));
+        add("tests/contacts.toml", include_str!("template/api/case.toml"));
+        add("tests/golden/contacts.requests", include_str!("template/api/contacts.requests"));
+        include_str!("template/api/account.toml")
+    } else {
+        add("partner.toml", &manifest(include_str!("template/partner.toml"), own));
+        add("tests/contacts.toml", include_str!("template/case.toml"));
+        add("tests/golden/contacts.done", "");
+        include_str!("template/account.toml")
+    };
     add("README.md", &readme(language, own));
     add(".gitignore", include_str!("template/gitignore"));
-    add("tests/contacts.toml", include_str!("template/case.toml"));
     add("tests/rows/contacts.jsonl", include_str!("template/contacts.jsonl"));
     add(&format!("tests/golden/contacts.{extension}"), golden);
-    add("tests/golden/contacts.done", "");
     let id = uuid::Uuid::new_v4().to_string();
-    let mut destinations = include_str!("template/destinations.example.toml").replace("@ID@", &id);
+    let mut destinations = include_str!("template/destinations.example.toml").replace("@ID@", &id).replace("@ACCOUNT@", account);
     if own.contains(&World::Answers) {
         destinations +=
             "# The columns by which the partner's answers name a row.\nrow_key = [\"number\"]\nsend = \"all\"\n";
@@ -118,6 +159,7 @@ pub(super) fn files(partner: &str, language: Language, own: &[World]) -> anyhow:
     for part in own {
         let text = match part {
             World::Builder => starter.builder,
+            World::Destination if parts == Parts::Api => starter.api,
             World::Destination => starter.destination,
             World::Answers => starter.answers,
         };
@@ -140,7 +182,7 @@ pub(super) fn files(partner: &str, language: Language, own: &[World]) -> anyhow:
     Ok(files)
 }
 
-fn manifest(own: &[World]) -> String {
+fn manifest(text: &str, own: &[World]) -> String {
     let (mut tables, mut options) = (Vec::new(), String::new());
     for part in World::ALL {
         // The build replaces the digest.
@@ -161,7 +203,7 @@ fn manifest(own: &[World]) -> String {
         tables.push(format!("[{}]\n{table}", part.name()));
         options += settings;
     }
-    include_str!("template/partner.toml").replace("@PLUGINS@", &tables.join("\n")).replace("@OPTIONS@", &options)
+    text.replace("@PLUGINS@", &tables.join("\n")).replace("@OPTIONS@", &options)
 }
 
 fn readme(language: Language, own: &[World]) -> String {
@@ -192,8 +234,8 @@ mod tests {
     fn every_start_is_short_and_has_nothing_left_to_fill_in() {
         let is_placeholder = |word: &str| word.len() > 1 && word.bytes().all(|byte| byte.is_ascii_uppercase());
         for language in Language::value_variants() {
-            for part in World::ALL {
-                let files = files("acme", *language, &[part]).unwrap();
+            for parts in [Parts::Builder, Parts::Destination, Parts::Api, Parts::Answers] {
+                let (files, part) = (files("acme", *language, parts).unwrap(), parts.worlds()[0]);
                 for (path, text) in &files {
                     assert_eq!(text.split('@').find(|word| is_placeholder(word)), None, "{}", path.display());
                 }

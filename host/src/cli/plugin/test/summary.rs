@@ -61,7 +61,7 @@ pub(super) fn report(report: &Report, blessed: bool) -> String {
         for session in &case.sessions {
             text += &one_session(session);
         }
-        let written = |name: &str| blessed && matches!(name, "golden file" | "file beside" | "findings");
+        let written = |name: &str| blessed && matches!(name, "golden file" | "file beside" | "findings" | "requests");
         for check in case.checks.iter().filter(|check| {
             check.passed && (written(check.name) || matches!(check.name, "deliveries" | "tie" | "warning"))
         }) {

@@ -1,0 +1,104 @@
+//! Answers that a person hands in or records. They can settle an outcome, so they need the role and the login for that.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use waybill_operations::answers::{AddedAnswer, AnswerAddition, StatedAnswer};
+use waybill_operations::{OperationError, destinations};
+use waybill_rules::access::AccessRole;
+use waybill_rules::answers::AnswerResult;
+use waybill_rules::job::status::Role;
+
+use super::fields::{Done, Words};
+use super::rows::MOST_BODY_BYTES;
+use crate::operation::{Context, Operation, Result};
+use crate::route::Route;
+
+/// Hand in an answer that came by another way, or a mended copy. The file is the body of the request. This is final.
+///
+/// A host reads it like one that it has fetched, so it needs a signature where `signed_by` demands one. The file is not compared
+/// when an idempotency key is repeated, so give each file its own key.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct HandInAnswer {
+    /// The destination's name or id.
+    pub destination: String,
+    /// The name that the partner gave it.
+    pub file_name: Option<String>,
+    /// The id of an unreadable answer whose place and name it takes.
+    pub answer: Option<String>,
+    pub reason: Words,
+}
+
+impl Operation for HandInAnswer {
+    type Answer = Done<AddedAnswer>;
+    const ROUTE: Route = Route {
+        login: Role::Corrector,
+        takes_file: true,
+        status: 202,
+        ..Route::post("answer.hand_in", "/destinations/{destination}/answers", AccessRole::Reconciler)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
+        let content = context.file.lock().await.take().ok_or_else(|| OperationError::invalid("the file is missing"))?;
+        let addition = addition(context, &self.reason, self.answer.as_deref());
+        let added = addition.hand_in(destination, self.file_name.as_deref(), content).await?;
+        let next = format!("It counts once a host has read it, which `waybill answer show {}` tells.", added.answer);
+        Ok(done(added, &next))
+    }
+}
+
+/// Record what the partner has said of a job's file. This is final.
+///
+/// It counts like an answer that a host has read, and is shown as your word. It sends nothing again.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RecordAnswer {
+    /// The job's delivery key, its id, or the beginning of that.
+    pub job: String,
+    /// The result of the file. Without it, the rows that are not named stay as they are.
+    pub result: Option<AnswerResult>,
+    /// The keys of refused rows, one after another, each with one value for each column of the `row_key`.
+    #[serde(default)]
+    pub refused: Vec<String>,
+    /// Such keys as the text of a file with one key a line, or of a CSV file whose first line names the key's columns.
+    pub key_file: Option<String>,
+    /// Why the partner refused the file or those rows. It is content, and is not in the audit.
+    pub their_reason: Option<String>,
+    /// The id of an unreadable answer whose place it takes.
+    pub answer: Option<String>,
+    pub reason: Words,
+}
+
+impl Operation for RecordAnswer {
+    type Answer = Done<AddedAnswer>;
+    const ROUTE: Route = Route {
+        login: Role::Corrector,
+        most_body_bytes: MOST_BODY_BYTES,
+        ..Route::post("answer.record", "/jobs/{job}/answers", AccessRole::Reconciler)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let stated = StatedAnswer {
+            result: self.result,
+            refused: &self.refused,
+            key_file: self.key_file.as_deref(),
+            their_reason: self.their_reason.as_deref(),
+        };
+        let addition = addition(context, &self.reason, self.answer.as_deref());
+        let (added, stands) = Box::pin(addition.record(context.job(&self.job).await?, stated)).await?;
+        Ok(done(added, &stands))
+    }
+}
+
+fn addition<'a>(context: &'a Context, reason: &'a Words, stands_for: Option<&'a str>) -> AnswerAddition<'a> {
+    AnswerAddition { pool: &context.pool, uploads: &context.uploads, by: &context.caller.name, reason: &reason.0, stands_for }
+}
+
+fn done(added: AddedAnswer, more: &str) -> Done<AddedAnswer> {
+    if added.is_new {
+        Done::new("Added", format!("The answer is on record. {more}"), added)
+    } else {
+        Done::new("AlreadyAdded", format!("The same answer was on record already. {more}"), added)
+    }
+}

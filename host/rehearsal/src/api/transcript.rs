@@ -1,0 +1,85 @@
+//! The requests of a delivery as the text of a golden file.
+//!
+//! Placeholders stand for the file and for what changes between runs. The host's own questions to the status route are left out.
+
+use std::fmt::Write as _;
+
+use waybill_rules::job::facts::Sha256;
+use waybill_simulated::http::Request;
+
+/// The host sets these on every request.
+const OMITTED_HEADERS: [&str; 3] = ["content-length", "host", "user-agent"];
+const VARIES: &str = "{varies}";
+
+/// Each request comes with the name of its route.
+pub(super) fn of(requests: &[(String, Request)], file: &[u8], sha256: Sha256, attempt: &str) -> String {
+    let mut text = requests.iter().map(|(route, request)| one(route, request, file)).collect::<Vec<_>>().join("\n");
+    let base64 = data_encoding::BASE64.encode(&sha256.0);
+    let in_url = base64.replace('+', "%2B").replace('/', "%2F").replace('=', "%3D");
+    for (value, placeholder) in [
+        (sha256.to_string(), "{sha256}"),
+        (base64, "{sha256_base64}"),
+        (in_url, "{sha256_base64}"),
+        (attempt.to_owned(), "{attempt}"),
+    ] {
+        text = text.replace(&value, placeholder);
+    }
+    // The size of a compressed or encrypted file is not the same in every run.
+    let bytes = file.len().to_string();
+    words(&text).map(|word| if word == bytes { "{bytes}" } else { word }).collect()
+}
+
+fn one(route: &str, request: &Request, file: &[u8]) -> String {
+    let mut text = format!("### {route}\n{} {}\n", request.method, request.target);
+    let mut headers: Vec<_> = request.headers.iter().filter(|(name, _)| !OMITTED_HEADERS.contains(&name.as_str())).collect();
+    headers.sort();
+    for (name, value) in headers {
+        let _ = writeln!(text, "{name}: {value}");
+    }
+    let body = match request.body.windows(file.len().max(1)).position(|part| part == file) {
+        Some(at) => [request.body.slice(..at), "{file}".into(), request.body.slice(at + file.len()..)].concat(),
+        None => request.body.to_vec(),
+    };
+    if !body.is_empty() {
+        text.push('\n');
+        for chunk in body.utf8_chunks() {
+            let _ = write!(text, "{}{}", chunk.valid().replace('\r', "\\r"), chunk.invalid().escape_ascii());
+        }
+        text.push('\n');
+    }
+    let boundary = request.header("content-type").and_then(|kind| kind.split_once("boundary="));
+    match boundary.map(|(_, boundary)| boundary.trim_matches('"')).filter(|boundary| !boundary.is_empty()) {
+        Some(boundary) => text.replace(boundary, "{boundary}"),
+        None => text,
+    }
+}
+
+/// What two runs have in common, so that a random id does not fail the comparison.
+pub(super) fn common(first: &str, second: &str) -> String {
+    let mut others = second.lines();
+    let line = |line: &str| {
+        let other = others.next().unwrap_or_default();
+        if words(line).count() != words(other).count() {
+            return format!("{VARIES}\n");
+        }
+        words(line).zip(words(other)).map(|(one, other)| if one == other { one } else { VARIES }).chain(["\n"]).collect()
+    };
+    first.lines().map(line).collect()
+}
+
+/// Cuts a text into its values and the signs between them.
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    let is_sign = |one: char| one.is_whitespace() || "\"',:;=&?<>{}[]\\".contains(one);
+    text.split_inclusive(is_sign).flat_map(move |piece| <[&str; 2]>::from(piece.split_at(piece.trim_end_matches(is_sign).len())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_values_that_differ_between_two_runs_are_hidden() {
+        let run = |id| format!("x-id: {id}\n\n{{\"id\":\"{id}\",\"state\":\"open\"}}\n");
+        assert_eq!(common(&run("7f-a/b"), &run("7f-c+")), run(VARIES));
+    }
+}
