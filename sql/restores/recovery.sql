@@ -67,6 +67,7 @@ BEGIN
         SELECT coalesce(member_of, replaces_job_id, id) FROM journal_lines JOIN export_jobs ON id = job_id
         WHERE is_returned AND fenced_at > last_acceptance() GROUP BY 1 ORDER BY min(fenced_at)
     LOOP
+        PERFORM return_rest_of_set(original) WHERE EXISTS (SELECT FROM export_jobs WHERE member_of = original);
         UPDATE turns SET position = DEFAULT WHERE original_job_id = original AND NOT EXISTS (
             SELECT FROM export_jobs AS job WHERE id = original AND publish_intended_at IS NOT NULL
               AND NOT EXISTS (SELECT FROM journal_lines WHERE attempt_id = job.attempt_id));
@@ -186,6 +187,7 @@ DECLARE
     accepted timestamptz := last_acceptance();
     backup timestamptz;
     obstacles jsonb;
+    were_open uuid[] := ARRAY(SELECT id FROM export_jobs WHERE status IN ('Queued', 'Running', 'Delivering'));
     plan jsonb;
 BEGIN
     PERFORM lock_for_recovery();
@@ -218,6 +220,7 @@ BEGIN
             WHERE (modified >= floor(extract(epoch FROM backup)) OR modified > last_known) AND NOT EXISTS (SELECT FROM ours WHERE name = listed.name)
               -- A trigger or an acknowledgment often adds an ending to the file's name.
               AND NOT EXISTS (SELECT FROM ours WHERE name = regexp_replace(listed.name, '\.[^.]*$', '')) ORDER BY 1),
+        'ended_jobs', ARRAY(SELECT id FROM export_jobs WHERE id = ANY (were_open) AND status NOT IN ('Queued', 'Running', 'Delivering') ORDER BY id),
         'open_periods', (SELECT count(*) FROM open_periods WHERE closed_at IS NULL))
     INTO plan;
     IF has_all_hosts AND obstacles = '{}' AND plan -> 'unjournaled' = '[]' AND (ignores_files OR plan -> 'unknown_files' = '[]')

@@ -131,12 +131,12 @@ fn show(state: &database::DatabaseState, output: Output) -> anyhow::Result<Ended
             |environment| format!("the environment {environment}"),
         );
         let next = if on_hold {
-            "\n\nYou need those steps only if a host's journal is missing. Start the hosts, and run: waybill database recover"
+            "Start the hosts, and run: waybill database recover\nYou need the steps below only if a host's journal is missing.\n\n"
         } else {
             ""
         };
         format!(
-            "serves     {environment}\nsystem     {}\ntimeline   {}\nfailovers  {standing}\nheld back  {waiting}{}{next}",
+            "{next}serves     {environment}\nsystem     {}\ntimeline   {}\nfailovers  {standing}\nheld back  {waiting}{}",
             state.system, state.timeline, automation(&state.automation)
         )
     })?;

@@ -65,7 +65,7 @@ pub async fn recover(
         evidence.awaits_answers.retain(|destination| waits(*destination));
     }
     let mut effect = database::effect(pool, &before, &after).await?;
-    let returned: HashSet<_> = evidence.deliveries.iter().map(|one| one.job).collect();
+    let returned: HashSet<_> = evidence.deliveries.iter().map(|one| &one.job).chain(&evidence.ended_jobs).collect();
     effect
         .will_be_sent
         .retain(|held| !returned.contains(&held.job) && !evidence.disabled.contains(&held.destination_name));

@@ -31,6 +31,8 @@ pub struct RestoreEvidence {
     pub lost_requests: Vec<LostRequest>,
     /// The destinations that are disabled, because a lost request was to keep something from leaving.
     pub disabled: Vec<String>,
+    /// The open jobs of the backup that the journals show to have ended.
+    pub ended_jobs: Vec<Uuid>,
     /// How many periods of schedules have no job afterwards.
     pub open_periods: u64,
     /// False if a journal is missing. A person must then state the rest.

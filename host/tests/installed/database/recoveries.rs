@@ -1,7 +1,7 @@
 //! After a restore, the hosts' journals put the forgotten deliveries on record again.
 
 use waybill_tests::sftp_partner::KEEPS;
-use waybill_tests::sftp_server::{Action, When};
+use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::{CommandOutput, Process, SftpPartner};
 
 use crate::answers::{BY_FILE, answer, read_answers};
@@ -144,6 +144,8 @@ async fn a_recovery_loses_no_removed_refusal_and_repeats_no_request_release_or_c
     answer(&acme, "one", "file,row,result,reason\n1.csv,2,refused,closed account\n").await?;
     acme.ok("waybill row resend acme 1 --reason lost");
     acme.delivered("again").await?;
+    let accept = "waybill answer add --job again --result accepted --reason phoned";
+    let added = acme.ok(&format!("{accept} --json")).json()["answer"].clone();
     let look = acme.server.hold(When::Before, Action::Stat);
     acme.create("ahead");
     look.reached().await?;
@@ -159,6 +161,38 @@ async fn a_recovery_loses_no_removed_refusal_and_repeats_no_request_release_or_c
     acme.ok(request);
     assert_eq!((acme.count("export_jobs"), acme.count("export_jobs WHERE status = 'Canceled'")), (4, 1));
     acme.run("waybill status").says(4, &["out/one"]);
-    acme.run("waybill answer list --json").says(0, &["a restore has lost this answer"]);
+    acme.run("waybill answer list --json").says(0, &["a restore has lost this answer,", "to again; add it again"]);
+    acme.ok(&format!("{accept} --for {added}"));
+    acme.ok("waybill answer list --needs-person").omits(&["add it again"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_journaled_file_of_a_set_brings_back_its_approval_and_the_file_before_it() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    let members = [1, 2, 3, 4].map(|place| format!("[[member]]\nname = '{{key}}{place}.csv'\nquery = 'rows'\n"));
+    acme.edit("partners/acme/partner.toml", "final = \"{key}.csv\"", "final = '*.csv'");
+    acme.edit("partners/acme/partner.toml", "[options]", &format!("{}[options]", members.concat()));
+    acme.edit("partners/acme/destinations.toml", "scope = []", "same_content = 'wait'");
+    let host = acme.host().await?;
+    acme.becomes(&acme.create("a"), "Completed").await?;
+    acme.create("b");
+    acme.until("waybill job explain b", "same content").await?;
+    let mut host = dump_while_stopped(&acme, host).await?;
+    let third = Gate::default();
+    let mut fault = Some(Fault::Wait(third.clone()));
+    acme.server.hook(move |event| fault.take_if(|_| event.path.ends_with("b3.csv")));
+    acme.ok("waybill job approve b --reason wanted");
+    third.reached().await?;
+    host.end_with(rustix::process::Signal::KILL);
+    third.open();
+    assert!(acme.server.collect("/b1.csv"));
+    acme.ok("sed -i '/b1.csv/d' data/journal-*/*.jsonl");
+
+    let _host = restore(&acme).await?;
+    recover(&acme).says(4, &["still held"]).omits(&["so they go on"]);
+    acme.ok("waybill database accept --all --lost 'a journal'");
+    acme.becomes("b", "Completed").await?;
+    assert_eq!(["b1", "b2", "b3", "b4"].map(|name| acme.publishes(name)), [1; 4]);
     Ok(())
 }
