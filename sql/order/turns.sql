@@ -69,8 +69,10 @@ BEGIN
     UPDATE serial_numbers
     SET last = taken.number, round = greatest(round, taken.in_round), spent_through = CASE WHEN round = taken.in_round THEN spent_through END
     WHERE destination_id = destination.id AND taken.number IS NOT NULL;
-    INSERT INTO turns (original_job_id, destination_id, serial, round, day) VALUES (original, destination.id, taken.number, taken.in_round, of_day)
-    ON CONFLICT (original_job_id) DO UPDATE SET serial = excluded.serial, round = excluded.round, day = excluded.day;
+    INSERT INTO turns (original_job_id, destination_id, serial, round, day, counted_on, day_serial, rows_before)
+    SELECT original, destination.id, taken.number, taken.in_round, of_day, counts.* FROM next_counts(destination.id, time_in_names(original), taken.number) AS counts
+    ON CONFLICT (original_job_id) DO UPDATE SET serial = excluded.serial, round = excluded.round, day = excluded.day,
+        counted_on = excluded.counted_on, day_serial = excluded.day_serial, rows_before = excluded.rows_before;
 END $$;
 COMMENT ON FUNCTION take_turn IS 'Gives the key of a claimed job its turn and its number, unless it has them.';
 REVOKE ALL ON FUNCTION take_turn FROM PUBLIC;

@@ -12,6 +12,34 @@ pub struct Counting {
     pub reset: Option<Reset>,
 }
 
+/// What a file with a serial number knows of the files before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+pub struct Counts {
+    /// Its number among the destination's data files of its day, from 1.
+    pub day_serial: u64,
+    /// The rows in all earlier files of the destination.
+    pub rows_before: u64,
+}
+
+impl Default for Counts {
+    fn default() -> Self {
+        Self { day_serial: 1, rows_before: 0 }
+    }
+}
+
+impl Counts {
+    /// The counts of the file that follows one with so many rows.
+    #[must_use]
+    pub const fn after(self, rows: u64) -> Self {
+        Self { day_serial: self.day_serial + 1, rows_before: self.rows_before.saturating_add(rows) }
+    }
+}
+
+/// True if a name has a number that differs from one delivery to the next.
+pub fn is_numbered(name: &str) -> bool {
+    name.contains("{serial") || name.contains("{day_serial")
+}
+
 /// How often a counter starts again, by the date that the file's name shows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

@@ -20,6 +20,7 @@ pub fn of_job(
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     PlaceholderValues {
         time,
+        day_serial: None,
         scope: scope.as_object().into_iter().flatten().map(|(name, value)| (name.clone(), text(value))).collect(),
         calendar: calendar.map(|calendar| calendar.days_off.clone()).unwrap_or_default(),
     }

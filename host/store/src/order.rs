@@ -3,7 +3,7 @@
 use sqlx::types::Json;
 use time::{Date, OffsetDateTime};
 use uuid::Uuid;
-use waybill_rules::counting::Counting;
+use waybill_rules::counting::{Counting, Counts};
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -36,13 +36,15 @@ pub struct ClaimedNumber {
     pub serial: Option<i64>,
     /// The job's date, if it got no number because the period of that date has none left.
     pub none_left_on: Option<Date>,
+    pub counts: Json<Counts>,
 }
 
 pub async fn claimed_number(pool: &Pool, job: Uuid) -> Result<ClaimedNumber, StoreError> {
     let query = sqlx::query_as!(
         ClaimedNumber,
         r#"-- store::claimed_number
-           SELECT serial AS "serial?", CASE WHEN serial IS NULL AND rules ? 'counting' THEN day END AS none_left_on
+           SELECT serial AS "serial?", CASE WHEN serial IS NULL AND rules ? 'counting' THEN day END AS none_left_on,
+                  jsonb_build_object('day_serial', coalesce(day_serial, 1), 'rows_before', coalesce(rows_before, 0)) AS "counts!: Json<Counts>"
            FROM export_jobs AS job JOIN destinations ON destinations.id = job.destination_id
            LEFT JOIN turns ON original_job_id = coalesce(job.replaces_job_id, job.id)
            WHERE job.id = $1"#,
@@ -60,6 +62,8 @@ pub struct Counter {
     pub last: Option<i64>,
     /// `None` if the date's period has no number left.
     pub next: Option<i64>,
+    /// The counts that go with the next number.
+    pub counts: Json<Counts>,
     pub held: bool,
     /// A date whose period needs a statement of its own after a restore.
     pub day_in_doubt: Option<Date>,
@@ -82,6 +86,8 @@ pub async fn counter(
         r#"-- store::serial_counter
            SELECT (rules #>> '{serial,first}')::bigint AS "first!", coalesce(rules -> 'counting', '{}') AS "counting!: Json<Counting>",
                   day, next.previous AS last, next.number AS next, serial_is_held(id) AS "held!", serial_day_in_doubt(id) AS day_in_doubt,
+                  (SELECT jsonb_build_object('day_serial', first_file, 'rows_before', earlier_rows)
+                   FROM next_counts(id, coalesce($3, clock_timestamp()), next.number)) AS "counts!: Json<Counts>",
                   (manifest ->> 'serial_digits')::integer AS digits, serial_limit(rules, manifest) AS limit
            FROM serial_numbers JOIN destinations ON id = destination_id,
                 coalesce((serial_period(rules, $2))[1], serial_day(rules, coalesce($3, clock_timestamp()))) AS day, next_serial(id, day) AS next

@@ -1,11 +1,17 @@
 //! Writes a member that lists the data files of its set, with the sizes and checksums of the bytes that leave.
 
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
 use md5::Digest as _;
+use serde_json::json;
+use waybill_source::{FileRows, Rows, SourceError};
 use waybill_bundle::{FileList, Member, TextTemplate};
 use waybill_spool::{SpoolError, SpoolFile};
 
 use super::{SetBuild, invalid};
 use crate::destination::Destination;
+use crate::destination::open_query::OpenQuery;
 use crate::destination::sealing::Origin;
 use crate::outgoing_file::OutgoingFile;
 use crate::sandbox::call_error::{CallError, LimitKind};
@@ -18,6 +24,11 @@ pub(super) async fn file<'a>(
     data_files: &[OutgoingFile],
 ) -> Result<OutgoingFile, CallError> {
     let name = build.take_name(member, None)?;
+    if let Some(data) = &list.written_by {
+        let listed = Arc::new(ListedFiles::of(data_files).await?);
+        let file = Box::pin(build.data_file(data, destination, listed, &name, u64::MAX)).await?;
+        return Ok(build.accept(member, None, name, OutgoingFile { rows: None, ..file }));
+    }
     let mut draft = build.draft(u64::MAX)?;
     let line = |template: &TextTemplate, own: &[(&str, String)]| {
         template.fill(&build.values, own).map(|text| text + list.line_ending).map_err(invalid)
@@ -52,6 +63,37 @@ pub(super) async fn file<'a>(
     let origin = Origin::Builder { may_encrypt: false, may_compress: false };
     let file = build.sealed(destination, content, &name, origin, None).await?;
     Ok(build.accept(member, None, name, file))
+}
+
+/// The data files of a set, as the rows of a query.
+struct ListedFiles(FileRows);
+
+impl ListedFiles {
+    async fn of(data_files: &[OutgoingFile]) -> Result<Self, CallError> {
+        let texts = ["name", "base_name", "sha256", "md5"].map(|name| json!({ "name": name, "of": "text" }));
+        let numbers = ["part", "rows", "bytes"].map(|name| json!({ "name": name, "of": "integer" }));
+        let mut lines = vec![json!([texts.as_slice(), &numbers].concat()).to_string()];
+        for OutgoingFile { name, file, part, rows, .. } in data_files {
+            let base_name = name.as_deref().and_then(|name| name.rsplit('/').next());
+            let (sha256, md5) = (file.sha256().to_string(), md5_of(file).await?);
+            lines.push(json!([name, base_name, sha256, md5, part.unwrap_or(1), rows, file.bytes()]).to_string());
+        }
+        FileRows::parse(&lines.join("\n")).map(Self).map_err(|fault| CallError::host(fault.what))
+    }
+}
+
+impl OpenQuery for ListedFiles {
+    fn open<'a>(&'a self, query: &'a str, _: &'a [(String, String)]) -> BoxFuture<'a, Result<Box<dyn Rows>, SourceError>> {
+        Box::pin(async move {
+            if query != "files" {
+                return Err(SourceError::UnknownQuery {
+                    name: query.chars().take(64).collect(),
+                    known: "a list has only the query \"files\"".to_owned(),
+                });
+            }
+            Ok(Box::new(self.0.clone()) as Box<dyn Rows>)
+        })
+    }
 }
 
 async fn md5_of(file: &SpoolFile) -> Result<String, CallError> {

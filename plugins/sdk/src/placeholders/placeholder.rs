@@ -5,6 +5,7 @@ use super::time::{Day, add_days, format_time};
 
 /// The longest value of `{scope.NAME}`, in bytes.
 const LONGEST_VALUE: usize = 100;
+const DAY_SERIAL: &str = "day_serial";
 
 /// A placeholder for a time or a parameter of the job.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,6 +34,8 @@ pub struct PlaceholderValues {
     pub time: String,
     pub scope: Vec<(String, String)>,
     pub calendar: Calendar,
+    /// The file's number within its day, where the destination has serial numbers.
+    pub day_serial: Option<u64>,
 }
 
 impl Placeholder {
@@ -49,6 +52,9 @@ impl Placeholder {
             return Some(Ok(Self { parameter: Some(name.to_owned()), ..placeholder }));
         }
         let (head, format) = written.split_once(':').map_or((written, None), |(head, format)| (head, Some(format)));
+        if head == DAY_SERIAL {
+            return Some(numbered(1, format).map(|_| Self { format: format.map(str::to_owned), ..placeholder }));
+        }
         let (name, shift) = head.split_at(head.find(['+', '-', ' ']).unwrap_or(head.len()));
         let (parameter, usual_format) = match name {
             "date" => (None, "%Y%m%d"),
@@ -79,6 +85,10 @@ impl Placeholder {
 
     /// An error never quotes a value of the scope.
     pub fn fill(&self, values: &PlaceholderValues) -> Result<String, String> {
+        if self.written.starts_with(DAY_SERIAL) {
+            let missing = "{day_serial} needs serial numbers: add `serial = { first = 1 }` to [destination.rules]";
+            return numbered(values.day_serial.ok_or(missing)?, self.format.as_deref());
+        }
         let Some(name) = self.parameter() else { return self.formatted(&values.time, &values.calendar) };
         let written = &self.written;
         let Some((_, value)) = values.scope.iter().find(|(given, _)| given == name) else {
@@ -108,6 +118,17 @@ impl Placeholder {
             .and_then(|time| format_time(&time, self.format.as_deref().unwrap_or_default()))
             .map_err(|why| format!("{{{}}} cannot be filled in: {why}", self.written))
     }
+}
+
+/// Writes a file's number within its day with so many digits, or as a letter.
+fn numbered(number: u64, format: Option<&str>) -> Result<String, String> {
+    let Some(format) = format else { return Ok(number.to_string()) };
+    let written = match (format, format.parse::<u8>().map(usize::from)) {
+        ("A", _) => (1..).zip('A'..='Z').find(|(place, _)| *place == number).map(|(_, letter)| letter.to_string()),
+        (_, Ok(width @ 1..)) => Some(format!("{number:0width$}")).filter(|text| text.len() == width),
+        _ => return Err("write the number of digits, as in {day_serial:3}, or {day_serial:A} for a letter".to_owned()),
+    };
+    written.ok_or_else(|| format!("this is file {number} of its day, for which {{day_serial:{format}}} has no room"))
 }
 
 impl Shift {
