@@ -20,10 +20,13 @@ BEGIN
            OR CASE WHEN due_at > tried_at AND due_at < clock_timestamp()
               THEN due_at < clock_timestamp() - interval '30 seconds'
                    OR NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = own.id AND status = 'Queued')
-              ELSE tried_at < clock_timestamp() - make_interval(secs => greatest((rules #>> '{answers,every_seconds}')::float8, CASE WHEN EXISTS (
-                  SELECT FROM quotes WHERE destination_id = own.id AND kind = 'key'
-                    AND authorized_at > statement_timestamp() - make_interval(secs => (rules #>> '{answers,period_seconds}')::float8))
-                  THEN 0 ELSE 3600 END)) END)
+              ELSE EXISTS (
+                  SELECT FROM readers_in_force(own.id) AS reader
+                  WHERE tried_at < clock_timestamp() - reader.every AND (tried_at < clock_timestamp() - interval '1 hour' OR EXISTS (
+                      SELECT FROM quotes WHERE destination_id = own.id AND kind = 'key'
+                        -- Silence needs a listing after the period, which begins only with the publish.
+                        AND authorized_at > least(statement_timestamp() - period,
+                                                  CASE WHEN is_silent THEN coalesce(upper(silent_for), reader.began_at - period) - interval '10 minutes' END)))) END)
     ORDER BY tried_at NULLS FIRST LIMIT 1 FOR UPDATE OF folder SKIP LOCKED;
     UPDATE answer_folders SET token = new_token, expires_at = clock_timestamp() + lease, tried_at = clock_timestamp() WHERE destination_id = destination;
 END $$;
@@ -36,7 +39,9 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     first_job timestamptz := (SELECT created_at FROM export_jobs WHERE destination_id = destination AND delivery_authorized_at IS NOT NULL ORDER BY created_at LIMIT 1);
 BEGIN
-    IF EXISTS (SELECT FROM answer_folders WHERE destination_id = destination AND listed_at IS NULL) AND NOT was_lost_since('-infinity') THEN
+    IF EXISTS (SELECT FROM answer_folders WHERE destination_id = destination
+                 AND (listed_at IS NULL OR listed_at < (SELECT max(added_at) FROM answer_readers WHERE destination_id = destination)))
+       AND NOT was_lost_since('-infinity') THEN
         INSERT INTO answers (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, read_at, outcome,
                              dismissed_by, dismissed_because, dismissed_at)
         SELECT gen_random_uuid(), tenant_id, id, file.name, file.bytes, file.modified, clock_timestamp(), clock_timestamp(), 'other_kind',
@@ -51,7 +56,7 @@ BEGIN
     END IF;
     RETURN first_job;
 END $$;
-COMMENT ON FUNCTION pass_over_old_answers IS 'At the first listing of a folder, records the files that cannot be about a delivery of ours, so that they are never fetched. Returns when the first job that left was created.';
+COMMENT ON FUNCTION pass_over_old_answers IS 'At a reader''s first listing, records the files that cannot be about a delivery of ours, so that they are never fetched. Returns when the first job that left was created.';
 REVOKE ALL ON FUNCTION pass_over_old_answers FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION pass_over_old_answers TO waybill_worker;
 
@@ -95,6 +100,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     answer answers;
     kinds text[];
+    unquoted uuid[];
     carried jsonb;
     parts jsonb := '{}'::jsonb;
     named record;
@@ -103,10 +109,13 @@ BEGIN
     IF NOT FOUND THEN
         RETURN false;
     END IF;
-    kinds := ARRAY(SELECT jsonb_array_elements_text(answer.rules -> 'tie_by'));
+    kinds := ARRAY(SELECT jsonb_array_elements_text(answer.rules -> 'tie_by') WHERE answer.about_job IS NULL);
+    unquoted := ARRAY(SELECT (one ->> 'digest')::uuid FROM jsonb_array_elements(findings) AS one
+                      WHERE 'rows' = ANY (kinds) AND one ->> 'quote' IS NULL AND one ->> 'subject' = 'row');
     SELECT jsonb_object_agg(digest, jobs::text) INTO carried
-    FROM jobs_with_rows(ARRAY(SELECT (one ->> 'digest')::uuid FROM jsonb_array_elements(findings) AS one
-                              WHERE 'rows' = ANY (kinds) AND one ->> 'quote' IS NULL AND one ->> 'subject' = 'row'));
+    FROM (SELECT * FROM jobs_with_rows(unquoted) WHERE NOT answer.rules ? 'quotes_labels'
+          UNION ALL
+          SELECT * FROM jobs_with_labels(unquoted) WHERE answer.rules ? 'quotes_labels') AS found;
     FOR named IN
         SELECT quote, quoted_as, CASE WHEN quote IS NULL AND subject = 'row' AND 'rows' = ANY (kinds) AND answer.rules ->> 'query' IS NOT NULL
                                       THEN coalesce(carried ->> digest, '{}') END AS jobs,
@@ -122,15 +131,16 @@ BEGIN
         SELECT one.*, split_part(part.key, ' ', 1)::bigint AS part_id
         FROM jsonb_each(parts) AS part, jsonb_array_elements_text(part.value) AS member
         CROSS JOIN LATERAL jsonb_to_record(findings -> (member::integer - (findings #>> '{0,number}')::integer))
-            AS one (number integer, subject text, digest uuid, words text[], result text, code text, reason text, counted bigint)),
+            AS one (number integer, subject text, digest uuid, words text[], result text, code text, reason text, counted bigint, is_notice boolean)),
     added AS (
         INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason)
-        SELECT part_id, number, subject = 'group', digest, result, code, words, reason FROM finding WHERE subject IN ('row', 'group')),
+        SELECT part_id, number, subject = 'group', digest, result, code, words, reason FROM finding WHERE subject IN ('row', 'line', 'group')),
+    noticed AS (INSERT INTO answer_notices (part_id, number, code, reason) SELECT part_id, number, code, reason FROM finding WHERE is_notice),
     worst AS (
         SELECT DISTINCT ON (part_id) part_id, result, code, reason FROM finding WHERE subject = 'file' ORDER BY part_id, severity(result) DESC, number),
     summed AS (
-        SELECT part_id, count(*) FILTER (WHERE subject IN ('row', 'group')) AS named_rows,
-               count(*) FILTER (WHERE subject IN ('row', 'group') AND result = 'refused') AS refusals,
+        SELECT part_id, count(*) FILTER (WHERE subject IN ('row', 'line', 'group')) AS named_rows,
+               count(*) FILTER (WHERE subject IN ('row', 'line', 'group') AND result = 'refused') AS refusals,
                max(counted) FILTER (WHERE subject = 'total') AS total, sum(counted) FILTER (WHERE result = 'accepted') AS accepted,
                sum(counted) FILTER (WHERE subject = 'count' AND result = 'received') AS pending, sum(counted) FILTER (WHERE result = 'refused') AS refused
         FROM finding GROUP BY part_id)
@@ -148,6 +158,16 @@ END $$;
 COMMENT ON FUNCTION add_findings IS 'Sorts findings with consecutive numbers into the parts of an answer. False if another reading has begun.';
 REVOKE ALL ON FUNCTION add_findings FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION add_findings TO waybill_worker;
+
+CREATE FUNCTION end_report(of_answer uuid, token uuid) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    UPDATE answer_parts SET grouped_by = 'ended ' || number
+    WHERE answer_id = (SELECT id FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE)
+      AND grouped_by <> 'ended ' || number
+$$;
+COMMENT ON FUNCTION end_report IS 'Lets the next report of an archive have parts of its own. In one part, counts would add up, and a refusal would hide an acceptance.';
+REVOKE ALL ON FUNCTION end_report FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION end_report TO waybill_worker;
 
 CREATE FUNCTION finish_reading(of_answer uuid, token uuid, ended_as text, why text, digest bytea, signer text, decrypted boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -189,7 +209,10 @@ BEGIN
         SELECT FROM answers AS answer JOIN destinations ON destinations.id = destination_id
         WHERE upload_id = upload
           AND (needs_person OR read_at IS NULL
-               OR listed_at + make_interval(secs => (coalesce(destinations.rules -> 'answers', answer.rules) ->> 'keep_seconds')::float8) > clock_timestamp()
+               OR listed_at + make_interval(secs => coalesce(
+                   (SELECT own ->> 'keep_seconds' FROM answer_readers_in(destinations.rules) AS own
+                    ORDER BY (outcome = 'read' AND reader_key(own) = reader_key(answer.rules)) IS TRUE DESC, own -> 'keep_seconds' DESC LIMIT 1),
+                   answer.rules ->> 'keep_seconds')::float8) > clock_timestamp()
                OR EXISTS (SELECT FROM answer_parts WHERE answer_id = answer.id AND has_open_refusals(job_id))));
 END $$;
 COMMENT ON FUNCTION answer_is_needed IS 'True if this is the content of an answer that is within its time, or that a person has still to act on.';
@@ -200,7 +223,8 @@ DECLARE
     parts bigint[] := ARRAY(SELECT part.id FROM answers JOIN answer_parts AS part ON part.answer_id = answers.id WHERE upload_id = NEW.id);
 BEGIN
     UPDATE answer_parts SET file_reason = NULL WHERE id = ANY (parts);
-    UPDATE answer_rows SET words = NULL, reason = NULL WHERE part_id = ANY (parts) AND result <> 'accepted';
+    UPDATE answer_rows SET words = NULL, reason = NULL WHERE part_id = ANY (parts) AND num_nonnulls(words, reason) > 0;
+    UPDATE answer_notices SET reason = NULL WHERE part_id = ANY (parts);
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION erase_answer_words IS 'Removes the rows'' keys and the reasons together with an answer''s content. The results stay.';

@@ -15,7 +15,7 @@ BEGIN
                            AND (publish_intended_at < (SELECT max(publish_intended_at) FROM sent WHERE publish_intended_at < period_began)
                                 OR EXISTS (SELECT FROM public.job_answers WHERE job_id = sent.id AND result <> 'received'))) AS place
             FROM sent)
-        SELECT id FROM ranked WHERE place = 1 ORDER BY publish_intended_at DESC LIMIT 10);
+        SELECT id FROM ranked WHERE place = 1 OR public.has_unknown_age(answer) ORDER BY publish_intended_at DESC LIMIT 10);
 END $$;
 COMMENT ON FUNCTION best_fits IS 'Those of the jobs that had published before the answer was seen. A replacement goes before its failed original, and a job within the period before an older one, unless the latest of those still awaits its answer.';
 REVOKE ALL ON FUNCTION best_fits FROM PUBLIC;
@@ -54,7 +54,7 @@ DECLARE
     is_shared boolean := part.tied_by IN ('name', 'stem')
                          AND EXISTS (SELECT FROM public.destinations WHERE id = job.destination_id AND contract @> '{"names_reused": true}');
     copies uuid[] := ARRAY(SELECT id FROM public.answers
-                           WHERE destination_id = answer.destination_id AND sha256 = answer.sha256 AND id <> answer.id AND outcome = 'read'
+                           WHERE answer.about_job IS NULL AND destination_id = answer.destination_id AND sha256 = answer.sha256 AND id <> answer.id AND outcome = 'read'
                              -- The word may stand in the answer's name.
                              AND EXISTS (SELECT FROM public.answer_parts WHERE answer_id = answers.id AND quote IS NOT DISTINCT FROM part.quote));
     named record;
@@ -69,15 +69,18 @@ BEGIN
           AND (SELECT bool_and(earlier.job_id <> job.id) FROM public.findings_about(said.row_digest) AS before JOIN public.answer_parts AS earlier ON earlier.id = before.part_id
                WHERE before.result = 'refused' AND earlier.answer_id <> answer.id)) THEN
         RETURN 'repeated';
-    ELSIF (is_shared OR part.tied_by = 'rows') AND public.was_lost_since(job.publish_intended_at) THEN
+    ELSIF (is_shared OR part.tied_by IN ('rows', 'labels')) AND public.was_lost_since(job.publish_intended_at) THEN
         RETURN 'after_loss';
-    ELSIF part.named_rows > 0 AND part.tied_by <> 'rows' AND (is_shared OR part.file_result IS NULL) THEN
+    -- Nothing comes back from a file that has failed.
+    ELSIF part.named_rows > 0 AND part.tied_by <> 'request' AND NOT answer.rules ? 'reads_returns' AND public.labels_fit_another_file(job, part.id) THEN
+        RETURN 'fits_several';
+    ELSIF part.named_rows > 0 AND part.tied_by NOT IN ('rows', 'labels') AND (is_shared OR part.file_result IS NULL) THEN
         named := public.count_named_rows(job, ARRAY[part.id], answer.rules ->> 'query');
-        RETURN CASE WHEN named.own = 0 AND named.strangers > 0 THEN 'other_rows' END;
+        RETURN CASE WHEN named.own = 0 AND named.strangers > 0 AND NOT EXISTS (SELECT FROM public.labeled_rows(job, part.id)) THEN 'other_rows' END;
     END IF;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION doubt_about IS 'Why a part may not be about the one job that it fits. repeated: the same was said of another job. after_loss: a forgotten job may fit too. other_rows: the file had none of its rows.';
+COMMENT ON FUNCTION doubt_about IS 'Why a part may not be about the one job that it fits. repeated: the same was said of another job. fits_several: its labels also fit the file that this one replaces. after_loss: a forgotten job may fit too. other_rows: the file had none of its rows.';
 REVOKE ALL ON FUNCTION doubt_about FROM PUBLIC;
 
 CREATE FUNCTION part_for(answer answers, word text, kinds text[], jobs_with_rows uuid[]) RETURNS bigint LANGUAGE plpgsql AS $$
@@ -87,8 +90,11 @@ DECLARE
     part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = answer.id AND grouped_by = label);
     matches public.quotes[];
     fits uuid[];
+    is_by_label boolean := jobs_with_rows IS NOT NULL AND answer.rules ? 'quotes_labels';
 BEGIN
-    IF part IS NOT NULL THEN
+    IF answer.about_job IS NOT NULL THEN
+        RETURN public.part_for_own_job(answer, word);
+    ELSIF part IS NOT NULL THEN
         RETURN part;
     END IF;
     -- A reused name fits every delivery that the destination has ever made.
@@ -97,11 +103,15 @@ BEGIN
                          WHERE destination_id = answer.destination_id AND kind = wanted AND authorized_at < answer.listed_at
                            AND quote = CASE wanted WHEN 'serial' THEN serial ELSE word END
                          ORDER BY authorized_at DESC LIMIT 100) AS latest);
+    IF is_by_label THEN
+        -- A label may stand for other rows in each file, so a recent file does not go before an old one.
+        answer.rules := answer.rules || '{"period_seconds": 0}';
+    END IF;
     fits := public.best_fits(answer, coalesce(jobs_with_rows, ARRAY(SELECT job_id FROM unnest(matches))));
     INSERT INTO public.answer_parts (answer_id, number, grouped_by, quote, fitting_jobs, job_id, tied_by, why_untied)
     SELECT answer.id, (SELECT coalesce(max(number), 0) + 1 FROM public.answer_parts WHERE answer_id = answer.id), label, word, fits,
            CASE WHEN cardinality(fits) = 1 THEN fits[1] END,
-           CASE WHEN cardinality(fits) = 1 THEN coalesce((SELECT min(kind) FROM unnest(matches) WHERE job_id = fits[1]), 'rows') END,
+           CASE WHEN cardinality(fits) = 1 THEN coalesce((SELECT min(kind) FROM unnest(matches) WHERE job_id = fits[1]), CASE WHEN is_by_label THEN 'labels' ELSE 'rows' END) END,
            CASE WHEN label = 'nothing' THEN 'names_nothing' WHEN cardinality(fits) = 0 THEN 'fits_none'
                 WHEN cardinality(fits) > 1 THEN 'fits_several' END
     RETURNING id INTO part;
@@ -112,8 +122,10 @@ REVOKE ALL ON FUNCTION part_for FROM PUBLIC;
 
 CREATE FUNCTION settle_answer(of_answer uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
+    UPDATE public.answers SET notices = words FROM public.notices_in_words(of_answer) AS words WHERE id = of_answer AND words IS NOT NULL;
     UPDATE public.answers
-    SET needs_person = dismissed_at IS NULL AND (outcome = 'unreadable' OR EXISTS (SELECT FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NULL))
+    SET needs_person = dismissed_at IS NULL
+                       AND (outcome = 'unreadable' OR notices IS NOT NULL OR EXISTS (SELECT FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NULL))
     WHERE id = of_answer;
     -- The hosts copy this entry to their journals, so that no restore loses a refusal in silence.
     INSERT INTO public.audit (tenant_id, actor, action, target, detail)
@@ -124,6 +136,8 @@ BEGIN
         SELECT left(string_agg(DISTINCT job.delivery_key, ', '), 200) AS keys FROM public.answer_parts JOIN public.export_jobs AS job ON job.id = job_id
         WHERE answer_id = of_answer AND (refusals > 0 OR counted_refused > 0 OR file_result IN ('refused', 'partly_accepted'))) AS refused
     WHERE id = of_answer AND (needs_person OR refused.keys IS NOT NULL);
+    PERFORM public.resolve_labels(part) FROM public.answer_parts AS part WHERE answer_id = of_answer AND job_id IS NOT NULL AND named_rows > 0;
+    PERFORM public.note_returns(answers) FROM public.answers WHERE id = of_answer AND rules ? 'reads_returns';
     -- No build may take a row while its release is withdrawn. A release takes this lock first, too.
     PERFORM FROM public.row_records
     WHERE destination_id = (SELECT destination_id FROM public.answers WHERE id = of_answer)
@@ -192,21 +206,3 @@ $$;
 COMMENT ON FUNCTION dismiss_earlier_answers IS 'Dismisses the answers of a destination that were both written and fetched before this one, and counts them.';
 REVOKE ALL ON FUNCTION dismiss_earlier_answers FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION dismiss_earlier_answers TO waybill_api;
-
-CREATE VIEW answer_troubles AS
-SELECT 'answer_needs_person' AS kind, destination_id, NULL::uuid AS job_id, name AS subject, id AS answer_id FROM answers WHERE needs_person
-UNION ALL
-SELECT 'answers_not_fetched', destination_id, NULL, problem, NULL
-FROM answer_folders JOIN destinations ON destinations.id = destination_id WHERE problem IS NOT NULL AND rules ? 'answers'
-UNION ALL
-SELECT 'answer_overdue', destinations.id, sent.job_id, (SELECT delivery_key FROM export_jobs WHERE id = sent.job_id), NULL
-FROM destinations JOIN answer_folders AS folder ON folder.destination_id = destinations.id,
-     LATERAL (SELECT statement_timestamp() - make_interval(secs => (rules #>> '{answers,period_seconds}')::float8)) AS period (began),
-     LATERAL (SELECT job_id FROM quotes
-              WHERE destination_id = destinations.id AND kind = 'key' AND authorized_at BETWEEN greatest(period.began - interval '7 days', folder.began_at) AND period.began
-                AND NOT EXISTS (SELECT FROM job_answers WHERE job_answers.job_id = quotes.job_id
-                                  AND result <> 'received' AND (result = 'refused' OR pending_rows = 0))
-                AND (SELECT status FROM export_jobs WHERE id = quotes.job_id) = 'Completed' OFFSET 0) AS sent
-WHERE rules ? 'answers';
-COMMENT ON VIEW answer_troubles IS 'Answers that need a person, folders whose answers cannot be fetched, and for a week the delivered files on which the partner has not decided within the period.';
-GRANT SELECT ON answer_troubles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;

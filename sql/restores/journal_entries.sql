@@ -20,13 +20,15 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 DECLARE
     carried int4multirange := (SELECT positions FROM export_jobs AS job, rows_carried_by(job) WHERE id = named AND batch_id = batch);
 BEGIN
-    RETURN format('{"rows":"%s","amounts":[%s]}',
+    RETURN format('{"rows":"%s","amounts":[%s]%s}',
         (SELECT replace(encode(string_agg(uuid_send(key) || int8send(coalesce(digest, 0)) || int4send(position), ''), 'base64'), E'\n', '')
          FROM row_entries WHERE batch_id = batch AND position >> 14 = chunk AND position <@ carried),
         (SELECT string_agg(format('[%s,"%s",%s]', position, amount, to_json(currency)), ',') FROM row_amounts
-         WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ carried));
+         WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ carried),
+        (SELECT ',"labels":"' || replace(encode(string_agg(uuid_send(label) || int8send(file) || int4send(position) || int4send(member), ''), 'base64'), E'\n', '') || '"'
+         FROM row_labels WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ carried));
 END $$;
-COMMENT ON FUNCTION journal_rows IS 'One part of a file''s rows, as JSON. A row takes 28 bytes: the digests of its key and its values, and its position.';
+COMMENT ON FUNCTION journal_rows IS 'One part of a file''s rows, as JSON. A row takes 28 bytes: the digests of its key and its values, and its position. A label takes 32.';
 REVOKE ALL ON FUNCTION journal_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION journal_rows TO waybill_worker;
 
@@ -119,13 +121,15 @@ DECLARE
     batches jsonb[] := '{}';
 BEGIN
     SELECT * INTO own FROM export_jobs WHERE id = named;
-    IF own.replaces_job_id IS NOT NULL OR own.member_of IS NOT NULL THEN
+    IF coalesce(own.replaces_job_id, own.member_of, own.piece_of) IS NOT NULL THEN
         relatives := ARRAY(
             SELECT journal_job(job) FROM export_jobs AS job
             WHERE tenant_id = own.tenant_id AND id <> named AND delivery_key = ANY (ARRAY[own.delivery_key, owed_key(own)] || ARRAY(
+                SELECT delivery_key FROM export_jobs WHERE id = own.piece_of
+                UNION ALL
                 -- The first file of a set says which others must follow.
                 SELECT delivery_key FROM export_jobs WHERE member_of = own.member_of AND own.delivery_key LIKE '%/1'))
-            ORDER BY member_of NULLS FIRST, created_at);
+            ORDER BY coalesce(member_of, piece_of) NULLS FIRST, created_at);
     END IF;
     IF own.resends IS NULL AND EXISTS (SELECT FROM row_records WHERE destination_id = own.destination_id) THEN
         batches := journal_batches(own);

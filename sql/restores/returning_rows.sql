@@ -5,6 +5,7 @@ DECLARE
     keys uuid[];
     digests bigint[];
     places integer[];
+    labels bytea := decode(content ->> 'labels', 'base64');
 BEGIN
     SELECT array_agg(key), array_agg(digest), array_agg(place) INTO keys, digests, places FROM journaled_rows(content) AS one
     WHERE (SELECT true FROM entries_of_row(one.key) WHERE batch_id + 0 = own.id LIMIT 1) IS NULL;
@@ -23,6 +24,10 @@ BEGIN
           UNION ALL
           SELECT (one ->> 0)::integer, NULL, (one ->> 1)::numeric, one ->> 2 FROM jsonb_array_elements(content -> 'amounts') AS one) AS half
     GROUP BY place HAVING count(*) = 2 ON CONFLICT DO NOTHING;
+    INSERT INTO row_labels (batch_id, label, file, position, member)
+    SELECT own.id, left(hex, 32)::uuid, ('x' || substr(hex, 33, 16))::bit(64)::bigint, ('x' || substr(hex, 49, 8))::bit(32)::integer,
+           ('x' || right(hex, 8))::bit(32)::integer
+    FROM generate_series(1, length(labels), 32) AS start, encode(substr(labels, start, 32), 'hex') AS hex ON CONFLICT DO NOTHING;
     UPDATE row_debts SET why = 'due' WHERE key = ANY (keys);
     PERFORM see_debts(own, keys, digests) WHERE FOUND;
 END $$;

@@ -10,6 +10,7 @@ BEGIN
     file AS (
         SELECT batch.id, batch.built_at, (carrier.job).id AS job, (carrier.job).created_at, coalesce(carrier.positions, '{[0,)}') AS positions,
                answers.refused_rows > 0 AS has_refusals,
+               CASE WHEN batch.has_returns THEN written_off_parts((carrier.job).id) END AS written_off,
                -- Any row that the partner has not named may be among those that they lack.
                answers.result = 'partly_accepted' AND NOT answers.accepts_the_rest
                    AND (answers.counts_disagree OR answers.refused_groups > 0 OR answers.refused_rows = 0) AS has_unnamed_refusals,
@@ -38,7 +39,8 @@ BEGIN
     SELECT found.place,
            CASE WHEN has_refusals AND EXISTS (SELECT FROM findings_about(found.key) WHERE result = 'refused' OFFSET 0)
                      AND (verdict_of_row(part.job, found.key)).result = 'refused'
-                    THEN CASE WHEN (verdict_of_row(part.job, found.key)).is_disputed THEN 'in_doubt' WHEN is_given_up THEN 'written_off' ELSE 'refused' END
+                    THEN CASE WHEN (verdict_of_row(part.job, found.key)).is_disputed THEN 'in_doubt'
+                              WHEN is_given_up OR is_refused_in(written_off, found.key) THEN 'written_off' ELSE 'refused' END
                 WHEN part.standing = 'refused' AND is_given_up THEN 'written_off'
                 WHEN part.standing = 'delivered' AND has_unnamed_refusals
                      AND NOT EXISTS (SELECT FROM findings_about(found.key) AS said JOIN answer_parts AS tied ON tied.id = said.part_id
@@ -87,7 +89,9 @@ BEGIN
     WITH judged AS MATERIALIZED (
         SELECT place, standing, digest <> digests[place] AS differs,
                -- A file that was built since the balance began may have a newer version than the balance sees.
-               standing IS NULL OR coalesce(own.send = 'changes' AND digest <> digests[place] AND built_at < own.began_at, false) AS is_new
+               standing IS NULL OR coalesce(own.send = 'changes' AND digest <> digests[place] AND built_at < own.began_at
+                                            AND (standing = 'delivered' OR NOT has_come_back(
+                                                keys[place], (SELECT batch_id FROM row_entries WHERE key = keys[place] AND is_current))), false) AS is_new
         FROM standing_of_rows(keys))
     SELECT ARRAY(SELECT place FROM judged WHERE is_new), (
         SELECT jsonb_agg(tally) FROM (

@@ -80,7 +80,7 @@ BEGIN
     LOOP
         payer := (SELECT min(carried_by) FROM row_debts WHERE carried_by > payer);
         EXIT WHEN payer IS NULL;
-        arrived := (SELECT arrived_rows(batch) FROM row_batches AS batch WHERE id = payer AND record_id = of_record);
+        arrived := (SELECT arrived_rows(batch) FROM row_batches AS batch WHERE id = payer AND record_id = of_record AND NOT is_queued_piece(job_id));
         IF NOT isempty(arrived) THEN
             RETURN NEXT;
         END IF;
@@ -99,7 +99,7 @@ REVOKE ALL ON FUNCTION debts_in FROM PUBLIC;
 
 CREATE FUNCTION returning_rows(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    IF NOT batch.counts_debts OR batch.rows_taken = 0 OR NOT (batch.is_open OR batch.held <> batch.applied) THEN
+    IF NOT batch.counts_debts OR batch.rows_taken = 0 OR NOT (batch.is_open OR batch.held <> batch.applied) OR is_queued_piece(batch.job_id) THEN
         RETURN '{}';
     END IF;
     RETURN (batch.applied - (standing_of_batch(batch)).held) * int4multirange(int4range(0, batch.rows_read));
@@ -124,20 +124,29 @@ CREATE FUNCTION settle_record(of_record integer) RETURNS boolean LANGUAGE plpgsq
 DECLARE
     batch row_batches;
     paying record;
+    handled bigint := 0;
+    removed bigint;
 BEGIN
     FOR batch IN SELECT * FROM row_batches WHERE record_id = of_record AND held <> applied LOOP
         PERFORM apply_row_batch(batch);
-        RETURN true;
+        -- One step takes many small batches. Each costs about as much as 64 rows.
+        handled := handled + batch.rows_taken + 64;
+        EXIT WHEN handled >= 16384;
     END LOOP;
-    IF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_record AND has_debts) THEN
+    IF handled > 0 THEN
+        RETURN true;
+    ELSIF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_record AND has_debts) THEN
         RETURN false;
     END IF;
     FOR paying IN SELECT * FROM paying_batches(of_record) LOOP
         DELETE FROM row_debts WHERE ctid = ANY (ARRAY(SELECT ctid FROM row_debts WHERE carried_by = paying.payer AND position <@ paying.arrived LIMIT 65536));
-        IF FOUND THEN
-            RETURN true;
-        END IF;
+        GET DIAGNOSTICS removed = ROW_COUNT;
+        handled := handled + removed;
+        EXIT WHEN handled >= 65536;
     END LOOP;
+    IF handled > 0 THEN
+        RETURN true;
+    END IF;
     UPDATE row_batches AS origin SET has_debts = false
     WHERE record_id = of_record AND has_debts AND rows_dropped = 0 AND (SELECT true FROM row_debts WHERE batch_id = origin.id LIMIT 1) IS NULL;
     PERFORM raise_debts(of_record);
@@ -161,9 +170,11 @@ LANGUAGE sql STABLE AS $$
                                               AND isempty(public.returning_rows(other)))), false),
            is_surplus AND batch_id = batch.id AND NOT needs_person
     FROM public.debts_in(batch.record_id)
-    WHERE batch_id <= batch.id AND upper(owed_by) > batch.id AND owed_by @> batch.id
+    WHERE (SELECT NOT public.is_of_piece(batch)) AND batch_id <= batch.id AND upper(owed_by) > batch.id AND owed_by @> batch.id
       -- A new record begins in 1970, so it finds the rows of a retired one again, unless they are missing.
       AND (is_missing OR (SELECT retired_at IS NULL FROM public.row_records WHERE id = batch.record_id))
+    UNION ALL
+    SELECT *, false FROM public.debts_of_piece(batch) WHERE (SELECT public.is_of_piece(batch))
     UNION ALL
     SELECT key, 'due', false, false, false FROM public.row_entries
     WHERE batch_id = batch.id AND is_current AND position <@ (SELECT public.returning_rows(batch))
@@ -177,9 +188,10 @@ BEGIN
     RETURN batch.built_at IS NOT NULL AND (
         batch.kind = 'skip'
         OR EXISTS (SELECT FROM carriers_of(batch) WHERE fate_of_rows(job) = 'arrived') AND NOT (standing_of_batch(batch)).is_open
-        OR batch.rows_taken = 0 AND EXISTS (SELECT FROM export_jobs WHERE id = batch.job_id AND rejection ->> 'code' = 'nothing_to_send'));
+        OR batch.rows_taken = 0 AND EXISTS (SELECT FROM export_jobs JOIN deliveries USING (tenant_id, delivery_key)
+                                            WHERE id = batch.job_id AND (rejection ->> 'code' = 'nothing_to_send' OR last_piece IS NOT NULL)));
 END $$;
-COMMENT ON FUNCTION batch_has_arrived IS 'True of a batch that was delivered or skipped, or that had nothing to send.';
+COMMENT ON FUNCTION batch_has_arrived IS 'True of a batch that was delivered or skipped, that had nothing to send, or whose rows have all gone to pieces.';
 REVOKE ALL ON FUNCTION batch_has_arrived FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION batch_has_arrived TO waybill_worker;
 

@@ -9,14 +9,14 @@ REVOKE ALL ON FUNCTION sample_of_rows FROM PUBLIC;
 
 CREATE FUNCTION successor_of_batch(batch row_batches) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    IF NOT isempty(batch.held) THEN
+    IF NOT isempty(batch.held) OR is_of_piece(batch) THEN
         RETURN NULL;
     END IF;
     RETURN (SELECT (later).job_id
             FROM (SELECT later FROM public.row_batches AS later
                   WHERE record_id = batch.record_id AND coalesce(built_at, 'infinity') >= batch.returned_at
                   ORDER BY coalesce(built_at, 'infinity') LIMIT 1000) AS next, public.standing_of_batch(later) AS now
-            WHERE (later).kind = 'file' AND (later).repeats IS NULL AND (later).scope_digest = batch.scope_digest
+            WHERE (later).kind = 'file' AND (later).repeats IS NULL AND NOT is_of_piece(later) AND (later).scope_digest = batch.scope_digest
               AND (later).began_at >= batch.returned_at AND (later).rows_deferred = 0
               AND NOT now.is_open AND NOT isempty(now.held) AND int4range(0, (later).rows_read) <@ now.held
             LIMIT 1);
@@ -45,7 +45,7 @@ BEGIN
         'queries', ARRAY(
             SELECT jsonb_build_object(
                 'query', known.query, 'send', batch.send, 'taken', rows_taken, 'deferred', rows_deferred,
-                'withheld', rows_read - rows_taken - rows_deferred - rows_left, 'left_owed', rows_left,
+                'withheld', CASE WHEN own.piece_of IS NULL THEN rows_read - rows_taken - rows_deferred - rows_left ELSE 0 END, 'left_owed', rows_left,
                 'withholds_taken', known.retired_at IS NULL AND (
                     SELECT true FROM row_entries WHERE batch_id = batch.id AND position <@ carried.positions AND is_current LIMIT 1) IS NOT NULL,
                 'gone', CASE fate WHEN 'pending' THEN rows_gone ELSE 0 END, 'delivered_until', since, 'is_complete', built_at IS NOT NULL,

@@ -12,6 +12,7 @@ BEGIN
                        WHERE record_id = batch.record_id AND has_debts AND since < before + (statement_timestamp() - before) / 2
                          AND EXISTS (SELECT FROM debts_in(batch.record_id) WHERE batch_id = origin.id OFFSET 0))
        AND isempty(returning_rows(batch))
+       AND NOT is_needed_for_returns(batch)
        -- A file may have left long after it was built.
        AND NOT EXISTS (SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at >= before)
        -- Only the entries can show that a kept file has become too old to be sent again.
@@ -48,6 +49,7 @@ BEGIN
     PERFORM review_row_batch(id, true) FROM row_batches WHERE id = named AND is_open;
     DELETE FROM row_entries WHERE batch_id = named AND position >> 14 = chunk;
     GET DIAGNOSTICS removed = ROW_COUNT;
+    DELETE FROM row_labels WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
     DELETE FROM row_amounts WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
     UPDATE row_records AS known SET purged_until = greatest(purged_until, batch.began_at)
     FROM row_batches AS batch WHERE batch.id = named AND known.id = batch.record_id;

@@ -51,9 +51,10 @@ BEGIN
     LEFT JOIN LATERAL (SELECT carried.record_id, carried.others, one.is_current
                        FROM entries_of_row(verdict.row_digest) AS one JOIN carried ON carried.id = one.batch_id AND one.position <@ carried.positions
                        LIMIT 1) AS entry ON true
-    WHERE verdict.result = 'refused' AND NOT verdict.is_group;
+    WHERE verdict.result = 'refused' AND NOT verdict.is_group
+      AND (entry.is_current IS FALSE OR is_refused_in((SELECT written_off_parts(of_job)), verdict.row_digest) IS NOT TRUE);
 END $$;
-COMMENT ON FUNCTION refused_rows_on_record IS 'The refused rows of a job. A row has no record if the job''s file has no such key, and is not current once it was released or has left again.';
+COMMENT ON FUNCTION refused_rows_on_record IS 'The refused rows of a job, without returns that are written off. A row has no record if the job''s file has no such key, and is not current once it was released or has left again.';
 REVOKE ALL ON FUNCTION refused_rows_on_record FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION refused_rows_on_record TO waybill_api;
 
@@ -118,6 +119,7 @@ BEGIN
                    AND (SELECT bool_or(is_current OR NOT withholds_rows(batch.record_id))
                         FROM rows_carried_by(job) AS one JOIN row_batches AS batch ON batch.id = one.batch_id
                         JOIN row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions) IS NOT FALSE)
+               OR has_unreleased_returns(job)
                OR EXISTS (SELECT FROM refused_rows_on_record(of_job) WHERE coalesce(is_current, true))));
 END $$;
 COMMENT ON FUNCTION has_open_refusals IS 'True of a partly accepted job until a person has dismissed the problem, or nothing is disputed and each refused row was released or has left again.';

@@ -120,7 +120,7 @@ BEGIN
                        AND (later.id = batch.id OR later.kind = 'release' OR (later.kind = 'file' AND scope_digest = batch.scope_digest)))
                      AND batch.began_at < statement_timestamp() - interval '7 days') AS is_stale
           FROM keyed JOIN row_records AS known ON destination_id = keyed.id AND retired_at IS NULL
-          JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open)
+          JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
           WHERE enabled AND (SELECT true FROM rows_owed_by(batch) WHERE NOT needs_person AND NOT is_carried LIMIT 1) GROUP BY keyed.id, query) AS waiting
     UNION ALL
     SELECT 'balance_failed', id, 'the balance', sentence, true FROM keyed JOIN row_balances ON destination_id = id

@@ -61,8 +61,9 @@ BEGIN
     PERFORM owe_again(batch, array_agg(key), array_agg(digest)) FROM row_entries
     WHERE batch.counts_debts AND batch_id = batch.id AND position >> 14 = chunk AND position <@ (part - batch.held) AND released_by IS NULL;
     -- Only a file that has passed cutoff 2 can turn out to have arrived.
-    IF NOT EXISTS (SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at IS NOT NULL) THEN
+    IF NOT EXISTS (SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at IS NOT NULL) AND NOT is_of_piece(batch) THEN
         DELETE FROM row_entries WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ (part - batch.held);
+        DELETE FROM row_labels WHERE batch_id = batch.id AND position >= lower(part) AND position < upper(part) AND position <@ (part - batch.held);
         DELETE FROM row_amounts WHERE batch_id = batch.id AND position >= lower(part) AND position < upper(part) AND position <@ (part - batch.held);
     END IF;
     PERFORM choose_current(keys);

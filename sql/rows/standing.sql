@@ -49,6 +49,9 @@ BEGIN
        AND NOT EXISTS (SELECT FROM export_jobs WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND status = 'Completed') THEN
         RETURN 'in_doubt';
     END IF;
+    IF job.piece_of IS NOT NULL THEN
+        RETURN CASE standing_of_piece(job) WHEN 'failed' THEN 'pending' ELSE 'returned' END;
+    END IF;
     -- A set can be completed only with the files that it has.
     RETURN CASE WHEN set_of(job) IS NOT NULL AND NOT set_has_ended(set_of(job)) AND set_given_up_by(set_of(job)) IS NULL
                 THEN 'pending' ELSE 'returned' END;

@@ -74,7 +74,9 @@ BEGIN
         SELECT CASE WHEN (SELECT is_withheld(debt, one.digest) FROM row_debts AS debt WHERE key = one.key) THEN 'held'
                     WHEN latest.batch_id IS NULL THEN 'new'
                     WHEN (unsettled #> ARRAY[latest.batch_id::text, 'is_open'])::boolean THEN 'open'
-                    WHEN rule <> 'once' AND latest.digest IS DISTINCT FROM one.digest THEN 'changed'
+                    WHEN rule <> 'once' AND latest.digest IS DISTINCT FROM one.digest
+                         AND NOT (rule = 'changes' AND latest.batch_id IN (SELECT id FROM row_batches WHERE record_id = of_record AND has_returns)
+                                  AND has_come_back(one.key, latest.batch_id)) THEN 'changed'
                     ELSE 'sent' END
         FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place)
         LEFT JOIN LATERAL (SELECT batch_id, digest FROM public.holders_of_row(one.key) AS entry
@@ -97,6 +99,8 @@ LANGUAGE sql STABLE AS $$
                       OR (SELECT is_open FROM public.row_batches WHERE id = entry.batch_id) THEN 'take' END
         WHEN own.send = 'all' THEN 'take'
         WHEN entry.batch_id IS NOT NULL AND (own.send = 'once' OR entry.digest = one.digest) THEN NULL
+        WHEN entry.batch_id IN (SELECT id FROM public.row_batches WHERE record_id = own.record_id AND has_returns)
+             AND public.has_come_back(one.key, entry.batch_id) THEN NULL
         WHEN (SELECT public.is_withheld(debt, one.digest) FROM public.row_debts AS debt WHERE debt.key = one.key) THEN 'hold'
         -- A new version leaves only after the older one has arrived, and only from a snapshot that is certainly newer.
         WHEN entry.batch_id IS NULL OR (SELECT NOT is_open AND built_at < own.began_at FROM public.row_batches WHERE id = entry.batch_id) THEN 'take'

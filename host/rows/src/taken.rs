@@ -10,11 +10,15 @@ use waybill_plugin::{BadRow, Destination, FilteredQuery, OutgoingFile, RowFilter
 use waybill_rules::zone::Zone;
 use waybill_source::{Origin, RowSecret};
 use waybill_spool::Spool;
+use waybill_store::rows::labels::{NewLabels, note_labels};
 use waybill_store::rows::{self, Beginning, BegunQuery, NewBatches, Opening, Taker};
 use waybill_store::{Pool, StoreError};
 use waybill_telemetry::log::error_chain;
 
 use crate::asked::asked;
+
+/// One statement records about this many labels.
+const CHUNK_LABELS: usize = 16_384;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RowsError {
@@ -36,6 +40,10 @@ pub enum RowsError {
     Lost,
     #[error("the builder did not read all rows of the query {query:?}")]
     Unread { query: String },
+    #[error("the builder has labeled a row of the query {query:?} that it did not read; rows count from 0")]
+    LabelWithoutRow { query: String },
+    #[error("the labels of the rows could not be read back: {0}")]
+    LabelsLost(String),
     #[error(
         "a replacement must have exactly the rows of the file that may have arrived, and the query {query:?} now gives only {taken} of those {needed}. The others have changed, were released, or are no longer in its result. Nothing was sent. Settle the outcome of that file: if it did not arrive, its rows go into the next file"
     )]
@@ -124,6 +132,43 @@ impl TakenRows {
             }
         }
         Ok(())
+    }
+
+    /// Records the labels that the builders of these files have given to rows with a key.
+    pub async fn note_labels(&self, files: &[OutgoingFile]) -> Result<(), RowsError> {
+        let (mut new, mut queries) = (NewLabels::default(), BTreeMap::new());
+        for file in files {
+            let digest = i64::from_be_bytes(file.file.sha256().0.first_chunk().copied().unwrap_or_default());
+            for (member, mut labels) in (0..).zip(file.row_labels()) {
+                while let Some(report) = labels.next_report().await.map_err(RowsError::LabelsLost)? {
+                    let Some((name, begun)) = self.batches.get_key_value(&report.query) else { continue };
+                    let query = queries.entry(name).or_insert_with(|| {
+                        // An uploaded file can stand in for the query, and its rows are not on record.
+                        let progress = Some(self.filter.progress(name)).filter(|progress| progress.is_opened)?;
+                        Some((RowSecret::new(&begun.secret.0), progress.into_position_finder()))
+                    });
+                    let Some((secret, position_of)) = &*query else { continue };
+                    for (row, label) in report.labels() {
+                        let position =
+                            row.and_then(position_of).ok_or_else(|| RowsError::LabelWithoutRow { query: name.clone() })?;
+                        new.batches.push(begun.batch);
+                        new.positions.push(position.cast_signed());
+                        new.labels.push(label.digest(secret));
+                        new.files.push(digest);
+                        new.members.push(member);
+                    }
+                    if new.labels.len() >= CHUNK_LABELS {
+                        note_labels(&self.pool, &std::mem::take(&mut new)).await?;
+                    }
+                }
+            }
+        }
+        if new.labels.is_empty() { Ok(()) } else { Ok(note_labels(&self.pool, &new).await?) }
+    }
+
+    /// The positions of pieces with these numbers of rows. A destination with pieces has one query with a `row_key`.
+    pub fn divide(&self, sizes: &[u64]) -> Vec<std::ops::Range<u32>> {
+        self.batches.keys().next().map(|name| self.filter.progress(name).divide(sizes)).unwrap_or_default()
     }
 
     /// Records which rows are in each stored file, so that they go wherever those bytes go.

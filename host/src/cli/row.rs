@@ -23,6 +23,7 @@ use super::owed_rows::{Balance, Owed};
 pub(super) enum RowCommand {
     /// Show which file carried a row, when, and what the partner has answered.
     ///
+    /// Name the row by its key, or by a label such as its trace number.
     /// A partner's reason is shown only to the role downloader, and that is recorded in the audit.
     #[command(
         after_help = "Examples:\n  waybill row find 4711\n  waybill row find invoice=2026-17 line=3 --destination acme"
@@ -216,7 +217,7 @@ fn history(row: &FoundRow) -> String {
 }
 
 /// Reads a text in UTF-8, or in UTF-16 with a byte order mark.
-fn read_keys(path: &Path) -> anyhow::Result<String> {
+pub(super) fn read_keys(path: &Path) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     let read = std::fs::File::open(path).and_then(|file| file.take(MOST_KEY_BYTES as u64 + 1).read_to_end(&mut bytes));
     read.with_context(|| format!("{} cannot be read", path.display()))?;

@@ -10,7 +10,7 @@
 mod options;
 mod table;
 
-use waybill_guest::table::{Format as _, pick};
+use waybill_guest::table::{Format as _, RowNumbers, pick};
 use waybill_guest::{Builder, Built, Declaration, Failure, Job, Output};
 
 use crate::options::Options;
@@ -23,7 +23,7 @@ struct CsvBuilder;
 
 impl Builder for CsvBuilder {
     fn settings() -> Option<Vec<Declaration>> {
-        Some([Options::declared(), vec![Declaration::text("reference")]].concat())
+        Some([Options::declared(), vec![Declaration::text("reference"), RowNumbers::declared(true)]].concat())
     }
 
     fn check(job: &Job) -> Result<(), Failure> {
@@ -38,11 +38,16 @@ impl Builder for CsvBuilder {
         let columns = pick(&options.columns, source.columns(), &options.query.name)?;
         let (mut csv, width) = (Csv::new(&options, columns), source.columns().len());
         let (mut bytes, mut rows) = (Vec::new(), 0);
+        // Partners count a row with a line break as one line or as several, so the lines after it are not certain.
+        let (numbers, mut first_with_break) = (RowNumbers::read(job)?, None);
         csv.begin(&mut bytes)?;
         while let Some(batch) = source.next_batch()? {
             for first in (0..batch.cells.len()).step_by(width) {
                 rows += 1;
                 csv.packed_row(rows, &batch, first, &mut bytes)?;
+                if numbers == RowNumbers::Line && first_with_break.is_none() && csv.has_line_break(&batch, first) {
+                    first_with_break = Some(rows);
+                }
                 if bytes.len() >= CHUNK {
                     bytes.chunks(2 * CHUNK).try_for_each(|chunk| output.append_at_once(chunk))?;
                     bytes.clear();
@@ -51,6 +56,7 @@ impl Builder for CsvBuilder {
         }
         csv.end(rows, &mut bytes)?;
         output.append(&bytes)?;
+        numbers.report(output, &options.query.name, options.header, first_with_break.unwrap_or(rows))?;
         Ok(Built { rows })
     }
 }

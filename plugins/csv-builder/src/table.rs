@@ -35,6 +35,12 @@ impl<'a> Csv<'a> {
         Self { columns, fields: Fields { options, encoder: options.charset.encoder(), text: String::new() }, verbatim }
     }
 
+    /// True if the row whose first value has this index in the batch takes several lines.
+    pub fn has_line_break(&self, batch: &Batch, first: usize) -> bool {
+        let mut bytes = self.columns.iter().flat_map(|picked| batch.cell(first + picked.index).text);
+        self.fields.options.line_breaks == LineBreaks::Keep && bytes.any(|byte| matches!(byte, b'\r' | b'\n'))
+    }
+
     /// The row whose first value has this index in the batch.
     pub fn packed_row(&mut self, number: u64, batch: &Batch, first: usize, bytes: &mut Vec<u8>) -> Result<(), Failure> {
         let (options, fields) = (self.fields.options, self.columns.len());

@@ -10,7 +10,7 @@ mod layout;
 mod options;
 mod record;
 
-use waybill_guest::table::{Compression, pick, write};
+use waybill_guest::table::{Compression, RowNumbers, pick, write};
 use waybill_guest::{Builder, Built, Declaration, Failure, Job, Output};
 
 use crate::options::Options;
@@ -20,7 +20,7 @@ struct FixedWidthBuilder;
 
 impl Builder for FixedWidthBuilder {
     fn settings() -> Option<Vec<Declaration>> {
-        Some([Options::declared(), vec![Declaration::text("reference")]].concat())
+        Some([Options::declared(), vec![Declaration::text("reference"), RowNumbers::declared(true)]].concat())
     }
 
     fn check(job: &Job) -> Result<(), Failure> {
@@ -37,6 +37,7 @@ impl Builder for FixedWidthBuilder {
         let rows = options.query.open()?;
         let columns = pick(&options.columns, rows.columns(), &options.query.name)?;
         let rows = write(Records::new(&options, columns)?, rows, Compression::None, output)?;
+        RowNumbers::read(job)?.report(output, &options.query.name, !options.header.is_empty(), rows)?;
         Ok(Built { rows })
     }
 }

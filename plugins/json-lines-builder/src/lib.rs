@@ -9,7 +9,7 @@
 mod object;
 mod options;
 
-use waybill_guest::table::{Compression, named_once, pick, write};
+use waybill_guest::table::{Compression, RowNumbers, named_once, pick, write};
 use waybill_guest::{Builder, Built, Declaration, Failure, Job, Output};
 
 use crate::object::Objects;
@@ -19,7 +19,7 @@ struct JsonLinesBuilder;
 
 impl Builder for JsonLinesBuilder {
     fn settings() -> Option<Vec<Declaration>> {
-        Some([Options::declared(), vec![Declaration::text("reference")]].concat())
+        Some([Options::declared(), vec![Declaration::text("reference"), RowNumbers::declared(true)]].concat())
     }
 
     fn check(job: &Job) -> Result<(), Failure> {
@@ -34,6 +34,7 @@ impl Builder for JsonLinesBuilder {
         let columns = pick(&options.columns, rows.columns(), &options.query.name)?;
         named_once(&columns)?;
         let rows = write(Objects::new(&options, columns)?, rows, Compression::None, output)?;
+        RowNumbers::read(job)?.report(output, &options.query.name, false, rows)?;
         Ok(Built { rows })
     }
 }

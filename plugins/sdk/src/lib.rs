@@ -152,6 +152,8 @@ pub use builder::Builder;
 #[cfg(feature = "destination")]
 pub use destination::Destination;
 #[cfg(feature = "builder")]
+pub use bindings::builder::waybill::partner::output::Label;
+#[cfg(feature = "builder")]
 pub use output::Output;
 pub use placeholders::{Calendar, add_days, format_time};
 #[cfg(feature = "builder")]

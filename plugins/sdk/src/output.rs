@@ -1,17 +1,21 @@
 //! The file under construction as a writer.
 
+use std::collections::BTreeMap;
 use std::io;
 
-use crate::bindings::builder::waybill::partner::output::File;
+use crate::bindings::builder::waybill::partner::output::{File, Label, RowLabel};
 use crate::{Failure, Job};
 
 /// Bytes that go to the host in one call: larger calls are no faster.
 const CHUNK: usize = 64 * 1024;
+/// Labels that go to the host in one call.
+const LABELS: usize = 2048;
 
 /// Where [`Output`] takes its bytes. The host's file, or a test's. It is `Sync`, because many crates want a writer that is `Send`.
 trait Sink: Sync {
     fn take(&self, bytes: &[u8]) -> Result<(), Failure>;
     fn take_reference(&self, word: &str) -> Result<(), Failure>;
+    fn take_labels(&self, query: &str, labels: &[RowLabel]) -> Result<(), Failure>;
 }
 
 impl Sink for File {
@@ -21,6 +25,10 @@ impl Sink for File {
 
     fn take_reference(&self, word: &str) -> Result<(), Failure> {
         self.reference(word)
+    }
+
+    fn take_labels(&self, query: &str, labels: &[RowLabel]) -> Result<(), Failure> {
+        self.label_rows(query, labels)
     }
 }
 
@@ -32,6 +40,8 @@ impl Sink for File {
 pub struct Output<'a> {
     sink: &'a dyn Sink,
     waiting: Vec<u8>,
+    /// Those that the host has not got yet, by their query.
+    labels: BTreeMap<String, Vec<RowLabel>>,
     failed: Option<Failure>,
 }
 
@@ -41,7 +51,7 @@ impl<'a> Output<'a> {
     }
 
     fn over(sink: &'a dyn Sink) -> Self {
-        Self { sink, waiting: Vec::with_capacity(CHUNK), failed: None }
+        Self { sink, waiting: Vec::with_capacity(CHUNK), labels: BTreeMap::new(), failed: None }
     }
 
     /// Appends the bytes.
@@ -75,8 +85,17 @@ impl<'a> Output<'a> {
         job.reference()?.map_or(Ok(()), |word| self.reference(&word))
     }
 
+    /// Says what the partner quotes in place of a row's key. `row` counts the rows of the query from 0, as they were read.
+    /// Several rows can share a label, and a row can have several.
+    pub fn label_row(&mut self, query: &str, row: u64, label: Label) -> Result<(), Failure> {
+        let waiting = self.labels.entry(query.to_owned()).or_default();
+        waiting.push(RowLabel { row, label });
+        if waiting.len() < LABELS { Ok(()) } else { self.sink.take_labels(query, &std::mem::take(waiting)) }
+    }
+
     /// Hands what is left to the host.
     pub(crate) fn finish(mut self) -> Result<(), Failure> {
+        self.labels.iter().try_for_each(|(query, labels)| self.sink.take_labels(query, labels))?;
         self.hand_over()
     }
 
@@ -136,6 +155,10 @@ mod tests {
                 return Err(Failure::Forbidden("the file would exceed its limit".into()));
             }
             self.chunks.lock().unwrap().push(bytes.to_vec());
+            Ok(())
+        }
+
+        fn take_labels(&self, _: &str, _: &[RowLabel]) -> Result<(), Failure> {
             Ok(())
         }
 

@@ -23,6 +23,7 @@ mod edi;
 mod escape;
 mod exact;
 mod filters;
+mod labels;
 mod lines;
 mod number;
 mod operators;
@@ -40,6 +41,7 @@ use waybill_guest::table::{Charset, Spelling};
 use waybill_guest::{Builder, Built, Calendar, Declaration, Failure, Job, Output};
 
 use crate::escape::Format;
+use crate::labels::{LabeledOutput, Labels};
 use crate::lines::Lines;
 use crate::program::Program;
 use crate::queries::Queries;
@@ -74,6 +76,7 @@ impl Builder for TemplateBuilder {
         let queries = Queries::new(job, Spelling::read(job, charset(job)?)?, &format);
         let mut environment = environment(format.clone(), job.calendar());
         let reference = Reference::add(&mut environment);
+        let labels = Labels::add(&mut environment);
         let shared = queries.clone();
         environment
             .add_function("query", move |name: &str, parameters: Kwargs| shared.with_parameters(name, &parameters));
@@ -85,10 +88,13 @@ impl Builder for TemplateBuilder {
             period_start => job.scope("period_start").map_or(Value::UNDEFINED, Value::from),
             period_end => job.scope("period_end").map_or(Value::UNDEFINED, Value::from),
             serial => job.serial().map_or(Value::UNDEFINED, Value::from),
-            part => job.extra.iter().find(|one| one.name == "part").and_then(|one| one.value.parse::<u32>().ok()).map_or(Value::UNDEFINED, Value::from),
+            part => number_in(job, "part"),
+            day_serial => number_in(job, "day-serial"),
+            rows_before => number_in(job, "rows-before"),
             scope => Value::from_pairs(job.scope.iter().map(|entry| (entry.name.as_str(), entry.value.as_str()))),
         };
-        let mut lines = Lines::new(job, charset(job)?, &format, &mut *output)?;
+        let labeled = LabeledOutput { labels: source.contains("label").then_some(&labels), output };
+        let mut lines = Lines::new(job, charset(job)?, &format, labeled)?;
         let rendered = compile(&source)?.render(&environment, values, &mut lines);
         // A query that failed looks to the template like one that ended.
         let rows = queries.rows_read()?;
@@ -100,6 +106,7 @@ impl Builder for TemplateBuilder {
             Failure::from(format!("{place}: {}", described(&error)))
         })?;
         lines.finish()?;
+        labels.report(output)?;
         match reference.word() {
             Some(word) => output.reference(word)?,
             None => output.reference_of(job)?,
@@ -109,6 +116,11 @@ impl Builder for TemplateBuilder {
 }
 
 waybill_guest::export_builder!(TemplateBuilder);
+
+fn number_in(job: &Job, name: &str) -> Value {
+    let given = job.extra.iter().find(|one| one.name == name);
+    given.and_then(|one| one.value.parse::<u64>().ok()).map_or(Value::UNDEFINED, Value::from)
+}
 
 fn charset(job: &Job) -> Result<Charset, Failure> {
     Charset::named(job.setting_or("encoding", "utf-8"))

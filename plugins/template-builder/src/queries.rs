@@ -11,7 +11,7 @@ use waybill_guest::{Batch, Cell, Failure, Job, Rows, Setting};
 
 use crate::escape::{Format, text};
 use crate::number::Number;
-use crate::row::Places;
+use crate::row::{Places, RowSource};
 
 /// What all queries of a build share.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ impl Queries {
     }
 
     pub fn main(self: &Arc<Self>) -> Value {
-        Value::from_object(Query { all: self.clone(), name: self.main.clone(), parameters: self.scope.clone() })
+        Value::from_object(Query { all: self.clone(), name: self.main.as_str().into(), parameters: self.scope.clone() })
     }
 
     pub fn with_parameters(self: &Arc<Self>, name: &str, given: &Kwargs) -> Result<Value, Error> {
@@ -65,7 +65,7 @@ impl Queries {
         for name in given.args() {
             parameters.push(Setting { name: name.to_owned(), value: text(&given.get(name)?)? });
         }
-        Ok(Value::from_object(Query { all: self.clone(), name: name.to_owned(), parameters }))
+        Ok(Value::from_object(Query { all: self.clone(), name: name.into(), parameters }))
     }
 
     /// The rows of the main query, or of all if it was not read; or why a query failed.
@@ -115,13 +115,13 @@ impl Queries {
 #[derive(Debug)]
 struct Query {
     all: Arc<Queries>,
-    name: String,
+    name: Arc<str>,
     parameters: Vec<Setting>,
 }
 
 impl Query {
     fn key(&self) -> (String, String) {
-        (self.name.clone(), self.parameters.iter().flat_map(|one| [&one.name, "\0", &one.value, "\0"]).collect())
+        (self.name.to_string(), self.parameters.iter().flat_map(|one| [&one.name, "\0", &one.value, "\0"]).collect())
     }
 
     fn pass(self: &Arc<Self>, length: Option<usize>) -> Pass {
@@ -188,8 +188,9 @@ impl Pass {
             values.push(all.value(cell, &column.of)?);
         }
         self.cells_read += values.len();
+        let source = RowSource { query: Arc::clone(name), row: self.tally.rows as u64 };
         self.tally = Tally { rows: self.tally.rows + 1, checksum: self.tally.checksum.wrapping_add(hasher.finish()) };
-        Ok(Some(places.row(values)))
+        Ok(Some(places.row(source, values)))
     }
 }
 
@@ -203,7 +204,7 @@ impl Iterator for Pass {
             log.failure.get_or_insert(failure);
             None
         });
-        if self.query.name == self.query.all.main {
+        if *self.query.name == self.query.all.main {
             log.last_row = row.is_some().then_some(self.tally.rows);
         }
         row

@@ -22,14 +22,29 @@ impl Places {
         Self(Arc::new(columns.iter().map(|column| column.name.clone()).zip(0..).collect()))
     }
 
-    pub fn row(&self, values: Vec<Value>) -> Value {
-        Value::from_object(Row { places: self.clone(), values })
+    pub fn row(&self, source: RowSource, values: Vec<Value>) -> Value {
+        Value::from_object(Row { places: self.clone(), source, values })
+    }
+}
+
+/// Where a row comes from. It stays with the row when a template sorts or groups.
+#[derive(Debug, Clone)]
+pub struct RowSource {
+    pub query: Arc<str>,
+    /// Counted from 0.
+    pub row: u64,
+}
+
+impl RowSource {
+    pub fn of(value: &Value) -> Option<Self> {
+        value.downcast_object_ref::<Row>().map(|row| row.source.clone())
     }
 }
 
 #[derive(Debug)]
 struct Row {
     places: Places,
+    source: RowSource,
     values: Vec<Value>,
 }
 

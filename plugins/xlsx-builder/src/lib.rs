@@ -14,7 +14,7 @@ mod sheet;
 mod styles;
 mod workbook;
 
-use waybill_guest::table::pick;
+use waybill_guest::table::{RowNumbers, pick};
 use waybill_guest::{Builder, Built, Declaration, Failure, Job, Output};
 
 use crate::options::Options;
@@ -28,7 +28,7 @@ struct XlsxBuilder;
 
 impl Builder for XlsxBuilder {
     fn settings() -> Option<Vec<Declaration>> {
-        Some([Options::declared(), vec![Declaration::text("reference")]].concat())
+        Some([Options::declared(), vec![Declaration::text("reference"), RowNumbers::declared(true)]].concat())
     }
 
     fn check(job: &Job) -> Result<(), Failure> {
@@ -41,7 +41,7 @@ impl Builder for XlsxBuilder {
         output.reference_of(job)?;
         let mut source = options.query.open()?;
         let sheet = Sheet::new(&options, pick(&options.columns, source.columns(), &options.query.name)?)?;
-        let mut workbook = Workbook::begin(&options.sheet, output)?;
+        let mut workbook = Workbook::begin(&options.sheet, &mut *output)?;
         let (mut xml, mut rows, width) = (String::new(), 0, source.columns().len());
         sheet.begin(&mut xml)?;
         while let Some(batch) = source.next_batch()? {
@@ -57,6 +57,7 @@ impl Builder for XlsxBuilder {
         xml.push_str(sheet::END);
         workbook.append_to_sheet(&xml)?;
         workbook.finish()?;
+        RowNumbers::read(job)?.report(output, &options.query.name, options.header, rows)?;
         Ok(Built { rows })
     }
 }

@@ -11,7 +11,7 @@ mod document;
 mod escape;
 mod options;
 
-use waybill_guest::table::{Compression, named_once, pick, write};
+use waybill_guest::table::{Compression, RowNumbers, named_once, pick, write};
 use waybill_guest::{Builder, Built, Declaration, Failure, Job, Output};
 
 use crate::document::Document;
@@ -21,7 +21,7 @@ struct XmlBuilder;
 
 impl Builder for XmlBuilder {
     fn settings() -> Option<Vec<Declaration>> {
-        Some([Options::declared(), vec![Declaration::text("reference")]].concat())
+        Some([Options::declared(), vec![Declaration::text("reference"), RowNumbers::declared(false)]].concat())
     }
 
     fn check(job: &Job) -> Result<(), Failure> {
@@ -39,6 +39,7 @@ impl Builder for XmlBuilder {
             named_once(&columns)?;
         }
         let rows = write(Document::new(&options, columns)?, rows, Compression::None, output)?;
+        RowNumbers::read(job)?.report(output, &options.query.name, false, rows)?;
         Ok(Built { rows })
     }
 }

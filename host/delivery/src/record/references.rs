@@ -19,6 +19,6 @@ impl JobRecord {
                 AttemptEnd::Released(ReleaseReason::Host { why, remedy: Remedy::AnotherAttempt })
             })?;
         }
-        Ok(())
+        self.record_labels(&built.files).await
     }
 }

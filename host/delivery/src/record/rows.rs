@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use waybill_attempt::{AttemptEnd, ReleaseReason};
-use waybill_plugin::{Destination, RowFilter, SeenSources};
+use waybill_plugin::{Destination, OutgoingFile, RowFilter, SeenSources};
 use waybill_rows::{RowsError, TakenRows, source_notes};
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::FailureReason;
@@ -47,6 +47,11 @@ impl JobRecord {
         wait.map_or(Ok(()), |wait| Err(end(&wait)))
     }
 
+    pub(super) async fn record_labels(&self, files: &[OutgoingFile]) -> Result<(), AttemptEnd> {
+        let Some(taken) = self.taken_rows.get() else { return Ok(()) };
+        taken.note_labels(files).await.map_err(|error| end(&error))
+    }
+
     pub(super) async fn finish_batches(&self, reported: Option<u64>) -> Result<(), AttemptEnd> {
         let Some(taken) = self.taken_rows.get() else { return Ok(()) };
         taken.finish(reported).await.map_err(|error| end(&error))
@@ -56,14 +61,14 @@ impl JobRecord {
 fn end(error: &RowsError) -> AttemptEnd {
     let why = error_chain(error);
     match error {
-        RowsError::Store(_) | RowsError::Lost => {
+        RowsError::Store(_) | RowsError::Lost | RowsError::LabelsLost(_) => {
             AttemptEnd::Released(ReleaseReason::Host { why, remedy: Remedy::AnotherAttempt })
         }
         RowsError::OtherRules | RowsError::Waits | RowsError::Behind => {
             AttemptEnd::Released(ReleaseReason::Withheld { why })
         }
         RowsError::NotOwner => AttemptEnd::Nothing { why },
-        RowsError::Unrepeatable | RowsError::Unread { .. } | RowsError::OtherRows { .. } => {
+        RowsError::Unrepeatable | RowsError::LabelWithoutRow { .. } | RowsError::Unread { .. } | RowsError::OtherRows { .. } => {
             AttemptEnd::Failed { reason: FailureReason::BuildFailed, cause: why }
         }
     }

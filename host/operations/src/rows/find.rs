@@ -7,11 +7,13 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::rows::SendRule;
+use waybill_source::{RowLabel, RowSecret};
 use waybill_store::answers::read::{self as answers, VerdictOfRow};
+use waybill_store::rows::labels::rows_with_label;
 use waybill_store::rows::records::{self, Carrier, Fate, Record, RowDecision, RowEntry};
 use waybill_store::{self as store, Pool, Timestamp};
 
-use super::keys::{self, Key, SPELLING};
+use super::keys::{self, SPELLING};
 use crate::error::OperationError;
 use crate::message::Message;
 use crate::words::{self, counted};
@@ -49,6 +51,9 @@ pub struct RowEvent {
     pub verdict: Option<AnswerResult>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub partner_code: Option<String>,
+    /// That word is a notice: it refuses nothing, but asks a person to look at the row.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_notice: bool,
     /// Their reason. Only the role downloader gets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub partner_reason: Option<String>,
@@ -70,7 +75,8 @@ pub enum RowState {
     Released,
 }
 
-/// Looks in each record of the tenant whose key has as many columns as there are `words`. It finds at least one row.
+/// Looks in each record of the tenant whose key has as many columns as there are `words`, and for rows with these
+/// words as their label. It finds at least one row.
 pub async fn find(
     pool: &Pool,
     tenant: Uuid,
@@ -81,12 +87,25 @@ pub async fn find(
     let mut all = records::of_tenant(pool, tenant, destination).await?;
     all.retain(|record| query.is_none_or(|query| record.query == query));
     let fitting: Vec<_> = all.iter().filter_map(|one| Some((one, keys::typed(&one.row_key, words)?))).collect();
-    let digests: Vec<_> =
-        fitting.iter().flat_map(|(record, key)| keys::digests(record, std::slice::from_ref(key))).collect();
+    let mut wanted = Vec::new();
+    for (record, key) in &fitting {
+        let values: Vec<_> = record.row_key.iter().zip(key).map(|(column, value)| format!("{column}={value}")).collect();
+        let digests = keys::digests(record, std::slice::from_ref(key));
+        wanted.extend(digests.into_iter().map(|digest| (*record, values.join(", "), digest)));
+    }
+    let label = words.join(" ");
+    for record in &all {
+        for digest in rows_with_label(pool, RowLabel::Word(&label).digest(&RowSecret::new(&record.secret.0))).await? {
+            if wanted.iter().all(|(_, _, known)| *known != digest) {
+                wanted.push((record, format!("with the label {label}"), digest));
+            }
+        }
+    }
+    let digests: Vec<_> = wanted.iter().map(|(_, _, digest)| *digest).collect();
     let entries = if digests.is_empty() { Vec::new() } else { records::entries(pool, &digests).await? };
     let destinations = if entries.is_empty() { Vec::new() } else { store::destinations_of(pool, tenant).await? };
     let mut found = Vec::new();
-    for ((record, key), digest) in fitting.iter().zip(digests.iter().copied()) {
+    for (record, named, digest) in wanted {
         let name = destinations.iter().find(|one| one.id == record.destination).map_or("", |one| &one.name);
         let own: Vec<_> = entries.iter().filter(|entry| entry.key == digest).collect();
         let mut verdicts = HashMap::new();
@@ -94,7 +113,7 @@ pub async fn find(
         for job in jobs {
             verdicts.insert(job, answers::verdict_of_row(pool, job, digest).await?);
         }
-        found.extend(told(record, name, key, &own, &verdicts));
+        found.extend(told(record, name, &named, &own, &verdicts));
     }
     found.sort_by_key(|row| row.is_retired);
     if found.is_empty() && !digests.is_empty() && store::rows::decisions::knows_any(pool, &digests).await? {
@@ -123,7 +142,7 @@ fn not_found(records: &[Record], has_fitted: bool) -> OperationError {
 fn told(
     record: &Record,
     destination_name: &str,
-    key: &Key,
+    named: &str,
     entries: &[&RowEntry],
     verdicts: &HashMap<Uuid, VerdictOfRow>,
 ) -> Option<FoundRow> {
@@ -142,10 +161,8 @@ fn told(
         .or_else(|| last_of(&[RowState::Unknown, RowState::Waiting, RowState::Skipped]))
         .or_else(|| last_of(&[RowState::Returned]))?;
     let (answer, latest) = (history.get(main)?, history.last()?);
-    let values: Vec<_> = record.row_key.iter().zip(key).map(|(column, value)| format!("{column}={value}")).collect();
     let mut sentences = vec![format!(
-        "The row {} for {destination_name} {} ({}).",
-        values.join(", "),
+        "The row {named} for {destination_name} {} ({}).",
         answer.sentence.trim_start_matches("It ").trim_end_matches('.'),
         words::at(answer.at.0)
     )];
@@ -164,6 +181,7 @@ fn told(
     for event in &mut history {
         let Some(verdict) = event.job.and_then(|job| verdicts.get(&job)) else { continue };
         event.sentence.extend(verdict_in_words(verdict).map(|words| format!(" {words}")));
+        event.has_notice = verdict.has_notice;
         (event.verdict, event.partner_code, event.partner_reason) =
             (verdict.result, verdict.code.clone(), verdict.reason.clone());
     }
@@ -180,8 +198,13 @@ fn told(
 }
 
 fn verdict_in_words(verdict: &VerdictOfRow) -> Option<String> {
+    if let Some(silence) = verdict.silence.filter(|_| matches!(verdict.result, None | Some(AnswerResult::Received))) {
+        return Some(crate::standing::silence_in_words(silence, "it"));
+    }
     let says = match verdict.result? {
         _ if verdict.is_disputed => "has both refused and accepted it",
+        AnswerResult::Accepted if verdict.has_notice => "accepted it with a notice",
+        AnswerResult::Received if verdict.has_notice => "has not decided on it, and has sent a notice",
         AnswerResult::Received | AnswerResult::PartlyAccepted => {
             "has the file, and has not said what became of this row"
         }
@@ -233,6 +256,7 @@ fn carried(carrier: &Carrier) -> RowEvent {
         reason: None,
         verdict: None,
         partner_code: None,
+        has_notice: false,
         partner_reason: None,
         sentence,
     }
@@ -256,6 +280,7 @@ fn decided(state: RowState, decision: &RowDecision) -> RowEvent {
         reason,
         verdict: None,
         partner_code: None,
+        has_notice: false,
         partner_reason: None,
         sentence,
     }

@@ -53,6 +53,34 @@ impl QueryProgress {
         start..self.position_of(rows.end)
     }
 
+    /// Finds the positions of many rows, which are counted as the builder got them. A row that it did not get has none.
+    pub fn into_position_finder(self) -> impl Fn(u64) -> Option<u32> {
+        let mut rows_before = vec![0];
+        rows_before.extend(self.bits.iter().scan(0, |rows, word| {
+            *rows += u64::from(word.count_ones());
+            Some(*rows)
+        }));
+        move |row| {
+            let at = rows_before.partition_point(|before| *before <= row) - 1;
+            let rest = (*rows_before.get(at)?..row).fold(*self.bits.get(at)?, |word, _| word & (word - 1));
+            Some(u32::try_from(at).ok()? * 64 + rest.trailing_zeros())
+        }
+    }
+
+    /// The positions of consecutive files with these numbers of rows, found in one pass.
+    pub fn divide(&self, sizes: &[u64]) -> Vec<Range<u32>> {
+        let mut end = 0;
+        let next = |rows: &u64| {
+            let (start, mut left) = (end, *rows);
+            while left > 0 && end < self.read {
+                left -= u64::from(self.is_taken(end));
+                end += 1;
+            }
+            start..end
+        };
+        sizes.iter().map(next).collect()
+    }
+
     fn position_of(&self, mut row: u64) -> u32 {
         for (first, word) in (0..).step_by(64).zip(&self.bits) {
             match row.checked_sub(word.count_ones().into()) {
@@ -76,5 +104,7 @@ mod tests {
         let parts = [0..2, 2..4, 4..5].map(|rows| progress.positions(&rows));
         assert_eq!(parts, [0..64, 64..199, 199..200]);
         assert_eq!(progress.positions(&(0..u64::MAX)), 0..200);
+        let found = [0, 1, 2, 4, 5].map(progress.into_position_finder());
+        assert_eq!(found, [Some(3), Some(63), Some(64), Some(199), None]);
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod balance;
 pub mod decisions;
+pub mod labels;
 pub mod of_job;
 pub mod owed;
 pub mod preview;

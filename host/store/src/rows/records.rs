@@ -24,7 +24,7 @@ pub struct Record {
     pub is_retired: bool,
 }
 
-/// Only the logins of the API and of workers can read the records' secrets.
+/// Only the logins of the API, of workers and of the corrector can read the records' secrets.
 pub async fn of_tenant(pool: &Pool, tenant: Uuid, destination: Option<Uuid>) -> Result<Vec<Record>, StoreError> {
     const ACT: &str = "row_records";
     let query = sqlx::query_scalar!(

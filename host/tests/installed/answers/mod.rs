@@ -1,11 +1,17 @@
 //! The partner's answers, from its folder to the standing of a job and its rows.
 
 mod acceptance;
+mod added;
 mod backlog;
 mod doubts;
 mod fetching;
 mod judged;
+mod notices;
+mod labels;
+mod returns;
+mod opening;
 mod sepa;
+mod several;
 mod told;
 mod tying;
 

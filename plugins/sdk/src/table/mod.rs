@@ -14,6 +14,7 @@
 //! | `null` | [`Words`] | the text of a missing value | empty |
 //! | `true`, `false` | [`Words`] | the texts of booleans | `true`, `false` |
 //! | `compose`, `replace` | [`Spelling`] | when accents are composed, and characters to write otherwise | `necessary`, none |
+//! | `row_numbers` | [`RowNumbers`] | how the partner counts rows in its answers | `none` |
 //! | `compress` | [`Compression`] | `none` or `gzip` | `none` |
 
 mod charset;
@@ -21,6 +22,7 @@ mod columns;
 mod compress;
 mod decimal;
 mod file;
+mod numbers;
 mod query;
 mod spelling;
 mod words;
@@ -30,6 +32,7 @@ pub use columns::{Picked, Wanted, columns, named_once, pick};
 pub use compress::{Compressed, Compression};
 pub use decimal::Decimal;
 pub use file::{File, Format, write};
+pub use numbers::RowNumbers;
 pub use query::Query;
 pub use spelling::Spelling;
 pub use words::Words;

@@ -1,6 +1,6 @@
 //! The rows that a delivery owes, and what a person should do about them.
 
-use waybill_rules::job::status::Status;
+use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::rows::{KeyedQuery, RowsWait};
 use waybill_store::owed::problems::FileState;
 use waybill_store::rows::of_job::{FateOfRows, OwedByDelivery, RowsOfJob};
@@ -9,6 +9,7 @@ use waybill_store::rows::owed::WhyOwed;
 use crate::action::Action;
 use crate::explain::Record;
 use crate::explain::partner_side::AnswerKind;
+use crate::explain::partly_accepted;
 use crate::explain::step::Step;
 use crate::row_words;
 use crate::words::{counted, grouped};
@@ -72,6 +73,7 @@ impl Record {
     pub(crate) fn has_undecided_rows(&self) -> bool {
         let has_failed = matches!(self.state_with_rows(), Some(FileState::Failed | FileState::Rejected));
         self.release_of_refused().is_some()
+            || self.keeps_rows_of_piece()
             || self.state_with_rows() == Some(FileState::RowsOwed)
             || (has_failed
                 && self.withholds_rows()
@@ -129,6 +131,13 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
     if job.status == Status::Queued && record.conditions.keyed.waits.is_some_and(RowsWait::is_question) {
         let action = Action::AnswerQuestion { tenant: job.tenant, destination: job.destination };
         return Some(Step::new(action, "Answer that question. The destination's details say what has changed."));
+    }
+    if let Some(step) = step_of_piece(record) {
+        return Some(step);
+    }
+    // A return can come after the purge of the job's history, and its row can be released without that.
+    if record.purged_at.is_some() && record.state_with_rows() == Some(FileState::RowsRefused) {
+        return partly_accepted::remedy(job, &record.partner);
     }
     let has = |why| rows.owed.counts.contains_key(&why);
     let give_up = Action::GiveUp { job: job.into(), has_rows: true };
@@ -197,4 +206,16 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
             "Compare the file with the source, and resend the rows that it lacks by their keys. Then write the difference off. If the builder makes one row of several, set merges_rows = true under [builder] in partner.toml.",
         )
     })
+}
+
+/// What to do about a failed piece that a plain retry cannot help.
+fn step_of_piece(record: &Record) -> Option<Step> {
+    let advice = if record.job.failure_reason == Some(FailureReason::FinalNameOccupied) {
+        "Its name is taken, as happens when rows of a value come or change after its file has left. Tell the partner in another way, and give this piece up with its rows written off. If they accept a second file, add {key} to the name, and give it up with its rows owed."
+    } else if record.conditions.replacement_has_file {
+        return None;
+    } else {
+        "Its file can no longer be sent. Give it up with its rows owed, and the next run builds them anew."
+    };
+    record.keeps_rows_of_piece().then(|| Step::new(Action::GiveUp { job: (&record.job).into(), has_rows: true }, advice))
 }

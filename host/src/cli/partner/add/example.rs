@@ -10,6 +10,8 @@ use crate::cli::arguments::UsageError;
 
 /// The setting that names the partner's answers.
 const ANSWERS: &str = "answers";
+/// The setting that names a bank's files of returned payments.
+const RETURNS: &str = "returns";
 
 macro_rules! bundled {
     ($path:literal) => {
@@ -34,6 +36,8 @@ pub(super) struct Example {
     details: &'static [Detail],
     /// The default name of the partner's answers, and the other lines of `[answers]`.
     answers: Option<(&'static str, &'static str)>,
+    /// A manifest that ends with a reader of returns, whose first key is its `name`.
+    returns: Option<&'static str>,
     /// Made-up rows, as CSV.
     pub test_rows: &'static str,
 }
@@ -74,6 +78,7 @@ pub(super) static EXAMPLES: [Example; 3] = [
             "builtin = \"pain002\"\nperiod_seconds = 604800\ntie_by = [\"reference\"]\n\
              # The template writes one PmtInf.\noptions.one_block = \"yes\"",
         )),
+        returns: Some(bundled!("sepa/partner.toml")),
         test_rows: bundled!("sepa/tests/rows/payments.csv"),
     },
     Example {
@@ -97,6 +102,7 @@ pub(super) static EXAMPLES: [Example; 3] = [
             Detail { option: "routing", what: "your bank's routing number", sample: "091000019" },
         ],
         answers: None,
+        returns: Some(bundled!("nacha/partner.toml")),
         test_rows: bundled!("nacha/tests/rows/payments.csv"),
     },
     Example {
@@ -112,6 +118,7 @@ pub(super) static EXAMPLES: [Example; 3] = [
             Detail { option: "receiver_id", what: "the partner's interchange id", sample: "HARBOR" },
         ],
         answers: Some(("out/*.997", "builtin = \"x12\"\nperiod_seconds = 86400\ntie_by = [\"serial\"]")),
+        returns: None,
         test_rows: bundled!("x12/tests/rows/stock.csv"),
     },
 ];
@@ -139,7 +146,7 @@ impl Example {
 
     /// True if the setting is the example's own, and not one for the builder.
     pub fn takes(&self, option: &str) -> bool {
-        (option == ANSWERS && self.answers.is_some()) || self.details.iter().any(|detail| detail.option == option)
+        (option == ANSWERS && self.answers.is_some()) || (option == RETURNS && self.returns.is_some()) || self.details.iter().any(|detail| detail.option == option)
     }
 
     /// Asks for the details that no option has given.
@@ -166,11 +173,21 @@ impl Example {
         Some(given(options, ANSWERS).unwrap_or(self.answers?.0)).filter(|name| *name != "none")
     }
 
+    /// Says which files of returned payments are read, if the example has a reader for them.
+    pub fn returns_in_words<'a>(&self, options: &'a [(String, String)]) -> Option<&'a str> {
+        self.returns.map(|_| given(options, RETURNS).unwrap_or("not read, because no --option returns=NAME was given"))
+    }
+
     /// The tables that it adds to `partner.toml`.
     pub fn manifest_tables(&self, options: &[(String, String)]) -> String {
         let answers = self.answers.zip(self.answers_name(options));
-        let answers = answers.map(|((_, lines), name)| format!("\n[answers]\nname = {}\n{lines}\n", Value::from(name)));
-        format!("\n[files]\ntemplate = \"{}\"\n{}", self.template.0, answers.unwrap_or_default())
+        let returns = self.returns.and_then(|manifest| manifest.rsplit_once("\nname = ")?.1.split_once('\n'));
+        let returns = returns.zip(given(options, RETURNS).filter(|name| *name != "none"));
+        let table = if returns.is_some() { "[[answers]]" } else { "[answers]" };
+        let readers = answers.into_iter().chain(returns);
+        let readers: Vec<_> =
+            readers.map(|((_, lines), name)| format!("\n{table}\nname = {}\n{}\n", Value::from(name), lines.trim_end())).collect();
+        format!("\n[files]\ntemplate = \"{}\"\n{}", self.template.0, readers.concat())
     }
 
     /// The names and texts of the template, which has the given details, and of the calendar.

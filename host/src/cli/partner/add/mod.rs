@@ -209,7 +209,9 @@ fn added(draft: &Draft, bundle: &Path, embedded: bool, is_checked: bool) -> Stri
     }
     let rows = draft.query.as_ref().map(|query| format!("  rows      {}\n", query.which_rows())).unwrap_or_default();
     let answers = draft.file.example().and_then(|example| example.answers_name(&draft.file.options));
-    let answers = answers.map(|name| format!("  answers   {name}\n")).unwrap_or_default();
+    let mut answers = answers.map(|name| format!("  answers   {name}\n")).unwrap_or_default();
+    let returns = draft.file.example().and_then(|example| example.returns_in_words(&draft.file.options));
+    answers.extend(returns.map(|words| format!("  returns   {words}\n")));
     let key = draft.new_key.as_ref().map(|key| {
         let file = bundle.join(endpoint::KEY_FILE);
         format!(

@@ -1,0 +1,79 @@
+//! Rows that the partner names by a number or by the builder's word. No other row may be blamed.
+
+use waybill_tests::SftpPartner;
+use waybill_tests::sftp_partner::KEEPS;
+
+use super::{BY_FILE, MANIFEST, answer, read_answers};
+use crate::rows::{payments, sql};
+
+const DESTINATIONS: &str = "partners/acme/destinations.toml";
+const READER: &str = "builtin = 'csv'\nname = 'out/*'";
+
+/// A partner with the rows 1 to 8, and these options of its builder.
+async fn partner(options: &str) -> anyhow::Result<SftpPartner> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    sql(&acme, "INSERT INTO source.payments SELECT generate_series(3, 8)");
+    acme.edit(MANIFEST, "[options]", &format!("[options]\n{options}"));
+    Ok(acme)
+}
+
+fn refused(acme: &SftpPartner) -> Vec<u32> {
+    (1..=8).filter(|id| acme.run(&format!("waybill row find {id}")).stdout.contains("refused it")).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_line_finds_its_row_in_a_part_past_withheld_and_bad_rows_but_not_past_a_line_break() -> anyhow::Result<()> {
+    let acme = partner("row_numbers = 'line'\nencoding = 'iso-8859-1'").await?;
+    acme.edit(DESTINATIONS, "id, amount", "id, chr(CASE id WHEN 3 THEN 26085 WHEN 7 THEN 10 ELSE 97 END) AS name");
+    acme.edit(DESTINATIONS, "row_key =", "bad_rows = 'hold'\nrow_key =");
+    acme.edit(MANIFEST, "final = \"{key}.csv\"", "final = '*'");
+    let member = "[[member]]\nname = '{key}-{part}.csv'\nquery = 'rows'\nsplit = { rows = 3 }";
+    read_answers(&acme, READER, &format!("{BY_FILE}\nline_column = 'line'\n{member}"))?;
+    let _host = acme.host().await?;
+    acme.ok("echo 1 >keys; waybill row skip acme --keys keys --reason paid");
+    // The parts have the rows 2, 4 and 5, and 6, 7 and 8.
+    acme.delivered("a").await?;
+    let lines = "file,row,line,result,reason\na-1.csv,2,2,ok,\na-1.csv,,3,refused,torn\na-2.csv,,4,refused,torn\n";
+    let id = answer(&acme, "one", lines).await?;
+    acme.run(&format!("waybill answer show {id}")).says(0, &["had none of its rows"]);
+    let id = answer(&acme, "two", "file,row,line,result,reason\nunknown,,2,refused,torn\n").await?;
+    assert_eq!(refused(&acme), [4]);
+    acme.ok(&format!("waybill answer tie {id} --job a --reason asked"));
+    assert_eq!(refused(&acme), [4, 6]);
+    acme.run("waybill job answers a").says(0, &["line 2", "line 3"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_position_finds_its_row_in_a_piece_only_from_a_list_of_the_right_length() -> anyhow::Result<()> {
+    let acme = partner("row_numbers = 'position'").await?;
+    acme.edit(MANIFEST, "final = \"{key}.csv\"", "final = '*'");
+    let member = "[[member]]\nname = '{key}.csv'\nquery = 'rows'\npieces = { rows = 5 }";
+    read_answers(&acme, READER, &format!("delivery_column = 'file'\nresult_column = 'result'\nby_position = 'yes'\n{member}"))?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    for piece in ["a-p1", "a-p2"] {
+        answer(&acme, piece, format!("file,result\n{piece},ok\n{piece},refused\n{piece},ok\n")).await?;
+    }
+    assert_eq!((refused(&acme), acme.count("answers WHERE needs_person")), (vec![7], 1));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_word_covers_the_rows_that_a_template_has_sorted_together_unless_two_files_have_it() -> anyhow::Result<()> {
+    let template = "{% for row in rows | sort(attribute='id', reverse=true) %}{{ row.id }}\
+                    {{ label(row, word='set' ~ loop.index0 // 3) }}{% endfor %}";
+    let acme = partner(&format!("format = 'json'\ntemplate = \"{template}\"")).await?;
+    acme.edit(MANIFEST, "builtin = \"csv\"", "builtin = 'template'");
+    read_answers(&acme, &format!("{READER}\nrows_by = 'label'"), "row_columns = 'set'\nresult_column = 'result'")?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    assert_eq!(acme.server.read("/a.csv").unwrap(), b"87654321");
+    crate::rows::add(&acme, 9);
+    acme.delivered("b").await?;
+    let id = answer(&acme, "one", "set,result\nset0,refused\nset1,refused\nset1,refused\nset2,ok\n").await?;
+    acme.run(&format!("waybill answer show {id}")).says(0, &["fits several jobs", "tied by the labels"]);
+    acme.run("waybill job answers a").says(0, &["2 of 8 accepted"]);
+    assert_eq!(refused(&acme), [3, 4, 5]);
+    Ok(())
+}
