@@ -17,6 +17,8 @@ pub(crate) enum RoundError {
     TooMany(usize),
     #[error("the answer {name:?} cannot be fetched: {error}")]
     Download { name: String, error: RemoteError },
+    #[error("the result of the job {job} cannot be fetched: {why}")]
+    ApiResult { job: uuid::Uuid, why: String },
     #[error("an answer could not be read: {0}")]
     Reading(String),
     #[error(transparent)]

@@ -17,7 +17,7 @@ use waybill_uploads::Uploads;
 
 use crate::memory::FolderMemories;
 use crate::visit::Visit;
-use crate::{folder, reading};
+use crate::{api_results, folder, reading};
 
 /// How many destinations are visited at once, so that a slow partner does not delay the others.
 const AT_ONCE: usize = 4;
@@ -66,7 +66,7 @@ impl AnswerFetcher {
     fn served(&self) -> Vec<(Uuid, String)> {
         let bundles = self.registry.bundles();
         let destinations = bundles.iter().flat_map(|bundle| &bundle.destinations);
-        destinations.filter_map(|one| Some((one.id, one.answer_rules()?.digest.clone()))).collect()
+        destinations.filter_map(|one| Some((one.id, one.answer_rules().first()?.digest.clone()))).collect()
     }
 
     async fn make_round(&self, round: Round) -> Result<(), StoreError> {
@@ -85,13 +85,23 @@ impl AnswerFetcher {
     async fn visit(&self, round: Round) -> Option<String> {
         let served = self.registry.find(round.destination)?;
         let Self { pool, spool, uploads, .. } = self;
-        let visit = Visit { pool, spool, uploads, served: &served, rules: served.destination.answer_rules()?, round };
+        let readers = served.destination.answer_rules();
+        let visit = Visit { pool, spool, uploads, served: &served, reader: 0, rules: readers.first()?, round };
         let mut memory = self.memories.take(round.destination);
-        let fetched = folder::fetch_new(&visit, &self.sessions, &mut memory).await;
+        let fetched = match served.bundle.manifest.api() {
+            Some(terms) => Box::pin(api_results::fetch_due(&visit, terms, &self.sessions)).await.map(|()| false),
+            None => folder::fetch_new(&visit, &self.sessions, &mut memory).await,
+        };
         self.memories.put_back(round.destination, memory);
         // What was stored before a failure is read all the same.
         let read = reading::read_stored(&visit).await;
-        fetched.and(read).err().map(|error| error.to_string())
+        match (fetched, read) {
+            (Err(error), _) | (_, Err(error)) => Some(error.to_string()),
+            (Ok(true), Ok(())) if readers.iter().any(|rules| rules.accepts_by_silence) => {
+                fetching::note_silence(pool, round, &visit.rules.digest).await.err().map(|error| error.to_string())
+            }
+            (Ok(_), Ok(())) => None,
+        }
     }
 
     async fn keep_lease(&self, round: Round) -> Infallible {

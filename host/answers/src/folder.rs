@@ -1,18 +1,21 @@
-//! Lists a destination's folder of answers, and stores each file that is new.
+//! Lists a destination's folders of answers, and stores each file that is new.
 
+use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use uuid::Uuid;
-use waybill_remote::{ConnectError, Session, SessionCache};
+use waybill_remote::{Session, SessionCache};
 use waybill_rules::job::facts::{Entry, Found};
 use waybill_spool::{Draft, SpoolFile};
 use waybill_store::answers::fetching::{self, StoredContent};
-use waybill_store::{self as store, SessionSlot};
+use waybill_store as store;
 
 use crate::error::RoundError;
 use crate::memory::FolderMemory;
+use crate::round_session::{LONGEST_ROUND, RoundSession};
 use crate::visit::Visit;
 
 /// The most answers that one listing takes.
@@ -20,76 +23,87 @@ const MOST_LISTED: usize = 100_000;
 /// A new file is fetched only if it stays unchanged for this long, because the partner may still be writing it.
 /// A round waits no longer than this, also where the bundle asks for a longer time.
 const UNCHANGED_FOR: Duration = Duration::from_secs(1);
-/// After this time a round gives its session back, and leaves the other files to the next one.
-const LONGEST_ROUND: Duration = Duration::from_secs(10);
-const SESSION_WITHIN: Duration = Duration::from_mins(1);
 
+/// Returns true if every answer that the partner had at the start of the round is stored now.
 pub(crate) async fn fetch_new(
     visit: &Visit<'_>,
     sessions: &SessionCache,
     memory: &mut FolderMemory,
-) -> Result<(), RoundError> {
-    let (destination, account) = (visit.round.destination, visit.served.destination.account());
-    let slot = SessionSlot::wait(visit.pool, destination, SESSION_WITHIN).await?.ok_or(RoundError::NoFreeSession)?;
-    let login = store::RefusedLogin { destination, attempt: None, began: Instant::now(), idle: sessions.idle_time() };
-    let session = match sessions.checkout(destination, &account).await {
-        Ok(session) => session,
-        Err(error) => {
-            let is_crowded = matches!(error, ConnectError::Credential { .. })
-                && store::blame_other_session(visit.pool, &login).await?;
-            // Further logins could get the account locked.
-            if error.needs_attention() && !is_crowded {
-                store::mark_attention(visit.pool, destination, &error.to_string()).await?;
-            }
-            return Err(error.into());
-        }
-    };
-    let fetched = fetch_over(visit, &session, memory).await;
-    if slot.is_limited() {
-        session.close().await;
-    } else {
-        sessions.put_back(destination, session).await;
-    }
-    drop(slot);
+) -> Result<bool, RoundError> {
+    let held = RoundSession::open(visit, sessions).await?;
+    let fetched = fetch_over(visit, &held.session, memory).await;
+    held.release(visit, sessions).await;
     fetched
 }
 
-async fn fetch_over(visit: &Visit<'_>, session: &Session, memory: &mut FolderMemory) -> Result<(), RoundError> {
-    let (pattern, folder) = (visit.rules.name.clone(), visit.rules.name.folder());
+/// Lists the files of all readers, by their times and then in the order of the readers. One folder that cannot be listed
+/// does not hide the others, so its error comes with their files.
+async fn list(
+    visit: &Visit<'_>,
+    session: &Session,
+    old: &Arc<HashSet<String>>,
+) -> Result<(Vec<Entry>, Result<(), RoundError>), RoundError> {
+    let (mut files, mut listed_patterns, mut result) = (Vec::new(), Vec::new(), Ok(()));
+    for rules in visit.served.destination.answer_rules() {
+        if listed_patterns.contains(&&rules.name) {
+            continue;
+        }
+        let (pattern, folder, old) = (rules.name.clone(), rules.name.folder(), Arc::clone(old));
+        let is_wanted = move |name: &str| pattern.matches(name) && !old.contains(name);
+        match session.list(folder, rules.name.prefix(), MOST_LISTED, is_wanted).await {
+            Ok(mut listed) => {
+                if listed.len() >= MOST_LISTED {
+                    result = result.and(Err(RoundError::TooMany(MOST_LISTED)));
+                }
+                listed.retain(|file| file.kind != "directory" && !listed_patterns.iter().any(|one| one.matches(&file.name)));
+                listed.sort_by(|one, other| one.name.cmp(&other.name));
+                files.append(&mut listed);
+                listed_patterns.push(&rules.name);
+            }
+            Err(error) => result = result.and(Err(RoundError::Listing { folder: folder.to_owned(), error })),
+        }
+    }
+    files.sort_by_key(|file| file.modified);
+    match result {
+        Err(error) if listed_patterns.is_empty() => Err(error),
+        result => Ok((files, result)),
+    }
+}
+
+fn unchanged_for(visit: &Visit<'_>, file: &Entry) -> Duration {
+    let readers = visit.served.bundle.manifest.answers().iter().filter(|terms| terms.name.matches(&file.name));
+    readers.filter_map(|terms| terms.unchanged_seconds).max().map_or(UNCHANGED_FOR, Duration::from_secs)
+}
+
+async fn fetch_over(visit: &Visit<'_>, session: &Session, memory: &mut FolderMemory) -> Result<bool, RoundError> {
     let old = memory.old_names(visit.round.was_requested);
-    let listed = session
-        .list(folder, visit.rules.name.prefix(), MOST_LISTED, move |name| pattern.matches(name) && !old.contains(name))
-        .await;
-    let mut files = listed.map_err(|error| RoundError::Listing { folder: folder.to_owned(), error })?;
-    let mut result = if files.len() < MOST_LISTED { Ok(()) } else { Err(RoundError::TooMany(MOST_LISTED)) };
-    files.retain(|file| file.kind != "directory");
-    files.sort_by(|one, other| (one.modified, &one.name).cmp(&(other.modified, &other.name)));
+    let (files, mut result) = list(visit, session, &old).await?;
+    // A file that the listing has left out may have been written anew.
+    let mut has_all = old.is_empty();
+    drop(old);
     let new = fetching::note_listing(visit.pool, visit.round, &visit.rules.digest, &files).await?;
     let new_files: Vec<_> = new.places.iter().filter_map(|place| files.get(usize::try_from(*place).ok()?)).collect();
     memory.note_new(&new_files);
     if session.asks_about_each_listed_file() {
         memory.note_old(&files);
     }
-    let unchanged_for = visit
-        .served
-        .bundle
-        .manifest
-        .answers()
-        .and_then(|terms| terms.unchanged_seconds)
-        .map_or(UNCHANGED_FOR, Duration::from_secs);
     let (began, mut has_fetched) = (Instant::now(), false);
     // The answers of one listing follow each other in the order of the partner's own times.
     for (file, order) in new_files.into_iter().zip(0..) {
-        let wait = unchanged_for.saturating_sub(memory.unchanged_since(file).elapsed());
+        let wait = unchanged_for(visit, file).saturating_sub(memory.unchanged_since(file).elapsed());
         if wait > UNCHANGED_FOR || (has_fetched && began.elapsed() > LONGEST_ROUND) {
             fetching::go_on_after(visit.pool, visit.round, wait).await?;
+            has_all = false;
             break;
         }
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;
         }
         let content = match download(visit, session, file).await {
-            Ok(Download::Changing) => continue,
+            Ok(Download::Changing) => {
+                has_all = false;
+                continue;
+            }
             Ok(Download::TooLarge) => None,
             Ok(Download::Whole(fetched)) => {
                 let content =
@@ -111,7 +125,7 @@ async fn fetch_over(visit: &Visit<'_>, session: &Session, memory: &mut FolderMem
             store::uploads::hand_over(visit.pool, &[content.upload]).await?;
         }
     }
-    result
+    result.map(|()| has_all)
 }
 
 enum Download {
@@ -131,12 +145,13 @@ async fn download(visit: &Visit<'_>, session: &Session, file: &Entry) -> Result<
         Found::Present(found) if found.kind == file.kind && !is_as_listed(found) => return Ok(Download::Changing),
         Found::Present(_) | Found::NotVisible { .. } | Found::Unknown { .. } => {}
     }
-    if file.bytes > Some(visit.rules.most_bytes) {
+    let most_bytes = visit.most_bytes(&file.name);
+    if file.bytes > Some(most_bytes) {
         return Ok(Download::TooLarge);
     }
     let (blocks, arriving) = mpsc::channel(2);
     let sending = session.download(&file.name, file.bytes.unwrap_or_default(), blocks);
-    let (sent, written) = tokio::join!(sending, write_blocks(visit, arriving));
+    let (sent, written) = tokio::join!(sending, write_blocks(visit, most_bytes, arriving));
     let Some(draft) = written? else { return Ok(Download::TooLarge) };
     sent.map_err(failed)?;
     // Some servers remove a file once it has been read. Then this copy is the only one, whatever the server says next.
@@ -147,11 +162,11 @@ async fn download(visit: &Visit<'_>, session: &Session, file: &Entry) -> Result<
 }
 
 /// Returns `None` as soon as the file is too large, which ends its download.
-async fn write_blocks(visit: &Visit<'_>, mut blocks: mpsc::Receiver<Vec<u8>>) -> Result<Option<Draft>, RoundError> {
+async fn write_blocks(visit: &Visit<'_>, most_bytes: u64, mut blocks: mpsc::Receiver<Vec<u8>>) -> Result<Option<Draft>, RoundError> {
     let mut draft = visit.spool.create(u64::MAX)?;
     while let Some(block) = blocks.recv().await {
         draft.write(&block).await?;
-        if draft.bytes() > visit.rules.most_bytes {
+        if draft.bytes() > most_bytes {
             return Ok(None);
         }
     }

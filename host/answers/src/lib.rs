@@ -2,14 +2,17 @@
 //!
 //! A round at a destination has two steps. `folder` stores each new file as it was fetched, and changes nothing at the
 //! partner. `reading` then reads what is stored, so an answer survives a crash even if the partner offers it only once.
-//! The database ties the findings to jobs and adds them up.
+//! At an API, `api_results` takes the place of `folder`. The database ties the findings to jobs and adds them up.
 
+mod api_results;
 mod error;
 mod fetcher;
 mod folder;
 mod memory;
 mod other_kinds;
+mod pages;
 mod reading;
+mod round_session;
 mod visit;
 
 pub use fetcher::AnswerFetcher;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use waybill_plugin::{AnswerError, AnswerReport};
 use waybill_rules::answers::MOST_WORD_BYTES;
 use waybill_source::RowSecret;
 use waybill_spool::SpoolFile;
@@ -17,21 +18,41 @@ const SEPARATORS: &str = "<>*~|,;:+'\"";
 const SHORTEST_WORD: usize = 4;
 const SHORTEST_NUMBER: usize = 9;
 
-/// Says why the file needs a person, if it does.
+/// Says why the file needs a person, if it does. With `only`, just those reports of an archive are searched.
 pub(crate) async fn why_it_matters(
     visit: &Visit<'_>,
     fetched: SpoolFile,
     secret: &RowSecret,
+    only: Option<&[usize]>,
 ) -> Result<Option<String>, RoundError> {
-    let opened = visit.served.bundle.open_answer(&visit.served.destination, fetched, visit.spool).await;
-    let content = opened.map_err(|error| RoundError::Reading(error.to_string()))?;
+    let failed = |error: AnswerError| RoundError::Reading(error.to_string());
+    let opened = visit.served.bundle.open_answer(visit.reader, &visit.served.destination, fetched, visit.spool).await;
+    let (mut answer, mut position) = (opened.map_err(failed)?, 0);
+    while let Some(report) = answer.next_report().await.map_err(failed)? {
+        if only.is_none_or(|only| only.contains(&position))
+            && let Some(why) = search(visit, report, secret, only.is_some()).await?
+        {
+            return Ok(Some(why));
+        }
+        position += 1;
+    }
+    Ok(None)
+}
+
+async fn search(visit: &Visit<'_>, report: AnswerReport, secret: &RowSecret, is_among_answers: bool) -> Result<Option<String>, RoundError> {
+    let (content, it) = (report.content, report.name.map_or_else(|| "it".to_owned(), |name| format!("its file {name:?}")));
+    if is_among_answers && visit.served.destination.answer_rules().len() > 1 {
+        return Ok(Some(format!(
+            "{it} may be for another reader than the rest, and one reader reads a whole archive; ask the partner for an archive for each kind"
+        )));
+    }
     for offset in (0..content.bytes()).step_by(BLOCK_BYTES) {
         // Blocks overlap, so that each word is whole in one of them.
         let words = words_in(&String::from_utf8_lossy(&content.read_at(offset, BLOCK_BYTES + MOST_WORD_BYTES).await?));
         let rows: Vec<_> = words.iter().map(|word| secret.key([word.as_str()])).collect();
         if let Some(key) = reading::delivery_quoted_by(visit.pool, visit.round, &words, &rows).await? {
             return Ok(Some(format!(
-                "it quotes the delivery {key} or one of its rows, in a kind of message that the reader does not read; see whether it refuses or returns something, and if such files never do, leave them out of `name` under [answers] in partner.toml"
+                "{it} quotes the delivery {key} or one of its rows, in a kind of message that the reader does not read; see whether it refuses or returns something, and if such files never do, leave them out of `name` under [answers] in partner.toml"
             )));
         }
     }

@@ -1,17 +1,17 @@
-//! Has the reader read each stored answer, and records the findings while it does.
+//! Has the readers try each stored answer in turn, and records the findings while they do.
 
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 use waybill_plugin::{AnswerError, AnswerReading};
-use waybill_rules::answers::{AnswerResult, Finding, Subject, TieBy};
-use waybill_source::RowSecret;
+use waybill_rules::answers::{AnswerResult, Finding, ReaderChoice, Subject, TieBy};
+use waybill_source::{RowLabel, RowSecret};
 use waybill_spool::SpoolFile;
 use waybill_store::answers::reading::{self, Reading, ReadingEnd, RecordedFinding, UnreadAnswer};
 use waybill_store::rows::records;
 use waybill_uploads::UploadError;
 
 use crate::error::RoundError;
-use crate::other_kinds;
+use crate::{other_kinds, pages};
 use crate::visit::Visit;
 
 /// How many findings one statement records.
@@ -29,17 +29,22 @@ pub(crate) async fn read_stored(visit: &Visit<'_>) -> Result<(), RoundError> {
 }
 
 async fn read_one(visit: &Visit<'_>, answer: &UnreadAnswer) -> Result<(), RoundError> {
-    let Some(reading) = reading::begin(visit.pool, answer.id, visit.rules).await? else { return Ok(()) };
+    let readers = visit.readers_of(&answer.name);
+    let visit = readers.first().unwrap_or(visit);
+    let Some(mut reading) = reading::begin(visit.pool, answer.id, visit.rules).await? else { return Ok(()) };
     let mut content = None;
     let end = match &answer.content {
         None => ReadingEnd::Unreadable {
             why: format!(
                 "It has more than {} MiB, so it was not fetched. Raise most_mib under [answers] in partner.toml.",
-                visit.rules.most_bytes >> 20
+                visit.most_bytes(&answer.name) >> 20
             ),
         },
         Some(upload) => match visit.uploads.fetch(visit.pool, upload, visit.spool).await {
-            Ok(file) => read_file(visit, reading, &answer.name, content.insert(file).clone()).await?,
+            Ok(file) => match try_readers(&readers, &mut reading, answer, content.insert(file)).await? {
+                Some(end) => end,
+                None => return Ok(()),
+            },
             Err(UploadError::Lost) => ReadingEnd::Unreadable {
                 why: "Our copy is missing or damaged. Ask the partner to write the answer again.".to_owned(),
             },
@@ -76,28 +81,70 @@ async fn retire_beginnings(visit: &Visit<'_>, answer: &UnreadAnswer, whole: &Spo
     Ok(())
 }
 
-async fn read_file(visit: &Visit<'_>, reading: Reading, name: &str, file: SpoolFile) -> Result<ReadingEnd, RoundError> {
+/// `reading` is that of the first reader, and becomes that of the last one to try. Returns `None` if another host has read
+/// the answer meanwhile.
+async fn try_readers(
+    readers: &[Visit<'_>],
+    reading: &mut Reading,
+    answer: &UnreadAnswer,
+    file: &SpoolFile,
+) -> Result<Option<ReadingEnd>, RoundError> {
+    let (mut choice, mut last) = (ReaderChoice::default(), None);
+    for visit in readers {
+        if last.is_some() {
+            let Some(next) = reading::begin(visit.pool, answer.id, visit.rules).await? else { return Ok(None) };
+            *reading = next;
+        }
+        let (end, has_findings) = read_file(visit, *reading, answer, file.clone()).await?;
+        let is_answer = match &end {
+            ReadingEnd::Read { is_answer, .. } => Ok(*is_answer),
+            ReadingEnd::Unreadable { why } => Err(why.as_str()),
+        };
+        if choice.takes(&visit.rules.reader, is_answer, has_findings) {
+            return Ok(Some(end));
+        }
+        last = Some((visit, end));
+    }
+    let Some((visit, other_kind)) = last else { return Ok(None) };
+    let why = match choice.why_unreadable() {
+        None => other_kinds::why_it_matters(visit, file.clone(), &row_secret(visit).await?, None).await?,
+        why => why,
+    };
+    Ok(Some(why.map_or(other_kind, |why| ReadingEnd::Unreadable { why })))
+}
+
+/// Has one reader read the file. Also returns whether it has reported any finding.
+async fn read_file(
+    visit: &Visit<'_>,
+    reading: Reading,
+    answer: &UnreadAnswer,
+    file: SpoolFile,
+) -> Result<(ReadingEnd, bool), RoundError> {
     let pattern = &visit.rules.name;
-    let named = pattern.quote_in(name).zip(pattern.quotes());
+    let named = pattern.quote_in(&answer.name).zip(pattern.quotes());
     let mut recorder = Recorder { visit, reading, secret: row_secret(visit).await?, named, next_number: 0 };
     let (sender, receiver) = mpsc::channel(2);
-    let served = visit.served;
     let (read, recorded) = tokio::join!(
-        served.bundle.read_answer(&served.destination, name, file.clone(), visit.spool, sender),
+        Box::pin(pages::read(visit, answer, file.clone(), sender)),
         recorder.record_all(receiver)
     );
     recorded?;
+    let has_findings = recorder.next_number > 0;
     match read {
-        Ok(AnswerReading { is_answer, reader_digest, signed_by, was_encrypted }) => {
-            if !is_answer && let Some(why) = other_kinds::why_it_matters(visit, file, &recorder.secret).await? {
-                return Ok(ReadingEnd::Unreadable { why });
+        Ok(AnswerReading { is_answer, other_kinds: others, reader_digest, signed_by, was_encrypted }) => {
+            if is_answer
+                && !others.is_empty()
+                && let Some(why) = other_kinds::why_it_matters(visit, file, &recorder.secret, Some(&others)).await?
+            {
+                return Ok((ReadingEnd::Unreadable { why }, true));
             }
-            if is_answer && recorder.next_number == 0 {
+            // Where silence is normal, so is an answer that is about no delivery.
+            if is_answer && !has_findings && (named.is_some() || !visit.rules.accepts_by_silence) {
                 recorder.record(vec![without_statements(visit)]).await?;
             }
-            Ok(ReadingEnd::Read { is_answer, reader_digest, signed_by, was_encrypted })
+            Ok((ReadingEnd::Read { is_answer, reader_digest, signed_by, was_encrypted }, has_findings))
         }
-        Err(AnswerError::Unreadable(why)) => Ok(ReadingEnd::Unreadable { why }),
+        Err(AnswerError::Unreadable(why)) => Ok((ReadingEnd::Unreadable { why }, has_findings)),
         Err(AnswerError::Host(why)) => Err(RoundError::Reading(why)),
     }
 }
@@ -105,7 +152,7 @@ async fn read_file(visit: &Visit<'_>, reading: Reading, name: &str, file: SpoolF
 /// What an answer without any statement says of the delivery that its name quotes.
 fn without_statements(visit: &Visit<'_>) -> Finding {
     let result = if visit.rules.accepts_unnamed_rows { AnswerResult::Accepted } else { AnswerResult::Received };
-    Finding { delivery: None, subject: Subject::File, code: String::new(), result, reason: None }
+    Finding { delivery: None, subject: Subject::File, code: String::new(), result, is_notice: false, reason: None }
 }
 
 /// Returns the secret of the record of rows that the partner quotes. Without a `row_key`, the digests only tell rows
@@ -132,6 +179,9 @@ impl Recorder<'_> {
     /// Records until the reader has ended. After a failure the channel is closed, which ends the reader.
     async fn record_all(&mut self, mut receiver: mpsc::Receiver<Vec<Finding>>) -> Result<(), RoundError> {
         while let Some(findings) = receiver.recv().await {
+            if findings.is_empty() {
+                reading::end_report(self.visit.pool, self.reading).await?;
+            }
             self.record(findings).await?;
         }
         Ok(())
@@ -148,7 +198,7 @@ impl Recorder<'_> {
     }
 
     fn convert(&mut self, finding: Finding) -> RecordedFinding {
-        let Finding { delivery, subject, code, result, reason } = finding;
+        let Finding { delivery, subject, code, result, is_notice, reason } = finding;
         let counted = match subject {
             // Where the builder joins or splits rows, the partner rightly counts another number than the file had.
             Subject::Total(rows) | Subject::Count(rows) if !self.visit.served.bundle.manifest.merges_rows() => {
@@ -157,16 +207,24 @@ impl Recorder<'_> {
             Subject::Count(rows) if result != AnswerResult::Accepted => Some(rows),
             _ => None,
         };
+        let labeled = |label: RowLabel<'_>| Some(label.digest(&self.secret));
+        let by_label = self.visit.rules.quotes_labels;
         let (subject, digest, words) = match subject {
             Subject::Count(_) => ("count", None, None),
             Subject::Total(_) => ("total", None, None),
             Subject::File => ("file", None, None),
+            Subject::Row(words) if by_label => ("row", labeled(RowLabel::Word(&words.join(" "))), Some(words)),
+            Subject::Group(word) if by_label => ("group", labeled(RowLabel::Word(&word)), Some(vec![word])),
             Subject::Row(words) => ("row", Some(self.secret.key(words.iter().map(String::as_str))), Some(words)),
+            Subject::Line(line) => ("line", labeled(RowLabel::Line(line)), Some(vec![format!("line {line}")])),
+            Subject::Position { row, of } => {
+                ("line", labeled(RowLabel::Position { row, of }), Some(vec![format!("row {row} of {of}")]))
+            }
             Subject::Group(word) => ("group", Some(self.secret.key([GROUP_MARK, word.as_str()])), Some(vec![word])),
         };
         let named = self.named.filter(|_| delivery.is_none());
-        // Nobody needs the key of an accepted row, which may be personal data.
-        let is_shown = result != AnswerResult::Accepted;
+        // Nobody needs the key of a row that is simply accepted, which may be personal data.
+        let is_shown = is_notice || result != AnswerResult::Accepted;
         self.next_number += 1;
         RecordedFinding {
             number: self.next_number,
@@ -178,7 +236,8 @@ impl Recorder<'_> {
             counted,
             result,
             code,
-            reason: reason.filter(|_| is_shown),
+            reason,
+            is_notice,
         }
     }
 }

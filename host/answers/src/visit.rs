@@ -1,18 +1,42 @@
 //! What both steps of a round work with.
 
 use waybill_plugin::ServedDestination;
-use waybill_rules::answers::AnswerRules;
+use waybill_rules::answers::{AnswerRules, readers_to_try};
 use waybill_spool::Spool;
 use waybill_store::Pool;
 use waybill_store::answers::fetching::Round;
 use waybill_uploads::Uploads;
 
 /// A round at one destination, with the host's parts that it uses.
+#[derive(Clone, Copy)]
 pub(crate) struct Visit<'a> {
     pub pool: &'a Pool,
     pub spool: &'a Spool,
     pub uploads: &'a Uploads,
     pub served: &'a ServedDestination,
+    /// The position of the reader that is at work, and its rules.
+    pub reader: usize,
     pub rules: &'a AnswerRules,
     pub round: Round,
+}
+
+impl Visit<'_> {
+    /// The same round for each of the destination's readers.
+    pub fn readers(&self) -> Vec<Self> {
+        let all = self.served.destination.answer_rules().iter().enumerate();
+        all.map(|(reader, rules)| Self { reader, rules, ..*self }).collect()
+    }
+
+    /// The same round for each reader that tries the file with this name.
+    pub fn readers_of(&self, name: &str) -> Vec<Self> {
+        let mut all = self.readers();
+        let tried = readers_to_try(all.iter().map(|one| &one.rules.name), |pattern| pattern.matches(name));
+        all.retain(|one| tried.contains(&one.reader));
+        all
+    }
+
+    /// The size up to which the file with this name is fetched.
+    pub fn most_bytes(&self, name: &str) -> u64 {
+        self.readers_of(name).iter().map(|one| one.rules.most_bytes).max().unwrap_or_default()
+    }
 }

@@ -82,7 +82,7 @@ pub(super) async fn deliver(
         baseline_showed_file: matches!(baseline.look.found, Found::Present(_)),
     };
     let reader = plugin_reader(session, &names, contract);
-    let journal = Arc::new(AttemptJournal::new(Arc::clone(record), contract));
+    let journal = Arc::new(AttemptJournal::new(Arc::clone(record), contract, context.resources.spool.clone()));
     // With a temporary file the fence comes after the upload, and enforces `not_after` itself.
     let not_after = if form.has_temporary() { None } else { record.not_after().await };
     let parts = WriterParts {
@@ -128,6 +128,7 @@ pub(super) async fn deliver(
     let since_reply = replied_at.elapsed();
     let read_back = read_back(context, &sending, &baseline.evidence, &reader);
     let lookup = RecordLookup { record: record.as_ref(), job: context.job.id };
+    let session = &session.clone().with_fields(writer.reply_fields());
     let observation =
         final_observation::observe(context, session, &names, &baseline, &lookup, &sending, read_back).await;
     let elapsed = ElapsedTimes { since_began: began.elapsed(), since_reply };

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use waybill_remote::{Names, Session, WriteOutcome};
-use waybill_rules::job::evidence::Receipt;
+use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
 use waybill_rules::job::facts::Listing;
 
 use super::acknowledgments::{self, AcknowledgmentFindings, AcknowledgmentQuery, UncountedAcknowledgments};
@@ -19,7 +19,7 @@ use super::quoted_words::QuoteLookup;
 pub(super) struct FinalObservation {
     /// The observations were made in the session that sent the file.
     pub same_session: bool,
-    final_name: Listing,
+    final_name: Option<Listing>,
     temporary: Option<Listing>,
     findings: AcknowledgmentFindings,
 }
@@ -44,7 +44,13 @@ pub(super) async fn observe(
     read_back: ReadBack,
 ) -> FinalObservation {
     let (there_before, old_file) = (baseline.acknowledgments.as_deref(), baseline.old_answer.as_ref());
-    let fresh = if session.is_usable() { None } else { Some(reconnect(context).await) };
+    // The recorded reply to a commit proves more than a status route can, and APIs count our requests.
+    let has_receipt = baseline.evidence.iter().filter_map(Evidence::look).any(|seen| !seen.acknowledgments.is_empty());
+    if session.capabilities().is_api && has_receipt && matches!(sending.publish, Some((_, Answer::Acknowledged))) {
+        let findings = AcknowledgmentFindings::after(there_before);
+        return FinalObservation { same_session: true, final_name: None, temporary: None, findings };
+    }
+    let fresh = if session.is_usable() { None } else { Some(reconnect(context).await.map(|fresh| fresh.with_fields(session.fields().clone()))) };
     let same_session = fresh.is_none();
     let session = match &fresh {
         None => session,
@@ -79,13 +85,13 @@ pub(super) async fn observe(
     if let Some(Ok(fresh)) = fresh {
         fresh.close().await;
     }
-    FinalObservation { same_session, final_name, temporary, findings }
+    FinalObservation { same_session, final_name: Some(final_name), temporary, findings }
 }
 
 fn nothing_known(names: &Arc<Names>, there_before: Option<&[String]>, why: &str) -> FinalObservation {
     FinalObservation {
         same_session: false,
-        final_name: Listing::unknown(&names.final_name, why),
+        final_name: Some(Listing::unknown(&names.final_name, why)),
         temporary: names.temporary.as_deref().map(|name| Listing::unknown(name, why)),
         findings: AcknowledgmentFindings::after(there_before),
     }
@@ -94,7 +100,7 @@ fn nothing_known(names: &Arc<Names>, there_before: Option<&[String]>, why: &str)
 impl FinalObservation {
     /// Adds the observations to the receipt, with every difference from the plugin's report.
     pub(super) fn add_to(self, receipt: &mut Receipt) -> UncountedAcknowledgments {
-        receipt.look = Some(self.final_name);
+        receipt.look = self.final_name;
         receipt.temporary = self.temporary;
         self.findings.add_to(receipt)
     }

@@ -5,13 +5,16 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use tokio::sync::Mutex;
 use waybill_remote::Journal;
+use waybill_rules::api::KeptFields;
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
+use waybill_spool::Spool;
 
 use super::record::AttemptRecord;
 
 pub(super) struct AttemptJournal {
     record: Arc<dyn AttemptRecord>,
+    spool: Spool,
     /// The partner may take the file away before the final observation. If not, recording an earlier one wastes a
     /// commit.
     file_may_vanish: bool,
@@ -19,9 +22,9 @@ pub(super) struct AttemptJournal {
 }
 
 impl AttemptJournal {
-    pub fn new(record: Arc<dyn AttemptRecord>, contract: &Contract) -> Self {
+    pub fn new(record: Arc<dyn AttemptRecord>, contract: &Contract, spool: Spool) -> Self {
         let file_may_vanish = contract.collects || contract.auxiliary.iter().any(|file| file.trigger);
-        Self { record, file_may_vanish, seen: Mutex::default() }
+        Self { record, spool, file_may_vanish, seen: Mutex::default() }
     }
 
     pub async fn seen(&self) -> Vec<Evidence> {
@@ -32,6 +35,27 @@ impl AttemptJournal {
 impl Journal for AttemptJournal {
     fn published(&self, form: PublishForm, answer: &Answer) -> BoxFuture<'_, ()> {
         self.record.published(form, answer)
+    }
+
+    fn keep_fields<'a>(&'a self, kept: &'a KeptFields) -> BoxFuture<'a, Result<(), String>> {
+        self.record.keep_fields(kept)
+    }
+
+    fn keep_reply<'a>(&'a self, body: &'a [u8]) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let spooled = async {
+                let mut draft = self.spool.create(u64::MAX)?;
+                draft.write(body).await?;
+                draft.finish().await
+            };
+            let stored = match spooled.await {
+                Ok(reply) => self.record.add_commit_reply(&reply).await,
+                Err(error) => Err(error.to_string()),
+            };
+            if let Err(error) = stored {
+                tracing::error!(error, "the commit's reply could not be stored, so its answer will need a person");
+            }
+        })
     }
 
     fn saw(&self, seen: Receipt) -> BoxFuture<'_, ()> {

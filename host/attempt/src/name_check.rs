@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use waybill_remote::Session;
-use waybill_rules::api::DELIVERY;
+use waybill_rules::api::{ApiTerms, DELIVERY};
 use waybill_rules::job::evidence::{Acknowledged, Evidence, Receipt};
+use waybill_rules::job::evidence_codes::NO_ID_YET;
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, Recorded};
 use waybill_rules::job::read_back;
@@ -129,6 +130,15 @@ async fn acceptance_of(
     if answer.as_ref().is_some_and(|answer| answer.proves_arrival() && !answer.is_only_a_receipt()) {
         return Ok(Acceptance::Tied);
     }
+    if context.bundle.manifest.api().is_some_and(ApiTerms::asks_by_id) {
+        let ids = record.reply_ids(earlier.job.id).await.map_err(|error| error.why)?;
+        match session.clone().with_fields(ids).observe(&expected.name, 0).await.found {
+            // An import whose rows were all refused is still there, but the partner has none of them.
+            Found::Present(_) if answer.as_ref().is_none_or(Acknowledged::proves_arrival) => return Ok(Acceptance::Tied),
+            Found::Unknown { why } => return Err(why),
+            Found::Present(_) | Found::Absent | Found::NotVisible { .. } => {}
+        }
+    }
     let lookup = RecordLookup { record, job: earlier.job.id };
     let mut findings = acknowledgments_of(session, &names, earlier, &recorded, &lookup).await;
     if let Some(why) = findings.unread {
@@ -209,6 +219,7 @@ impl FinalNameCheck {
             Found::Present(entry) => {
                 entry.bytes.map_or_else(|| "a file".to_owned(), |bytes| format!("a file of {bytes} bytes"))
             }
+            Found::NotVisible { why } if why == NO_ID_YET.text => return self.decision.sentence().to_owned(),
             Found::NotVisible { why } => format!("nothing, because the server does not let us look ({why})"),
             Found::Unknown { why } => format!("nothing certain ({why})"),
         };

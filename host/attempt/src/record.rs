@@ -66,6 +66,16 @@ pub trait AttemptRecord: Fence + Journal {
         Box::pin(async { Ok(Fits::new()) })
     }
 
+    /// Returns the ids that an API has given to an earlier job.
+    fn reply_ids(&self, _job: Uuid) -> BoxFuture<'_, Result<waybill_rules::api::ReplyFields, RecordError>> {
+        Box::pin(async { Ok(waybill_rules::api::ReplyFields::new()) })
+    }
+
+    /// Stores the reply to the commit as an answer about this job.
+    fn add_commit_reply<'a>(&'a self, _: &'a waybill_spool::SpoolFile) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Returns what the answers that a reader has read add up to for an earlier attempt.
     fn answer_to<'a>(&'a self, _: &'a AttemptOnRecord) -> BoxFuture<'a, Result<Option<Acknowledged>, RecordError>> {
         Box::pin(async { Ok(None) })

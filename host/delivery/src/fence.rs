@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
 use waybill_remote::{Fence, FenceRefused};
+use waybill_rules::api::KeptFields;
 use waybill_rules::job::evidence::PublishForm;
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, JobSnapshot, StoreError, Write};
@@ -14,6 +15,10 @@ use super::retry::retry_while_unavailable;
 
 impl Fence for JobRecord {
     fn intend(&self, form: PublishForm) -> BoxFuture<'_, Result<(), FenceRefused>> {
+        self.intend_with(form, KeptFields::default())
+    }
+
+    fn intend_with(&self, form: PublishForm, kept: KeptFields) -> BoxFuture<'_, Result<(), FenceRefused>> {
         Box::pin(async move {
             // An attempt may ask only once, so any fence in the row must be the one that this call wrote.
             if self.fence_asked.swap(true, Ordering::SeqCst) {
@@ -30,7 +35,7 @@ impl Fence for JobRecord {
             }
             let was_interrupted =
                 |write: &Write<()>| matches!(write, Write::Refused(found) if self.obstacle(found).is_none());
-            let why = match retry_while_unavailable(self.lease_length, was_interrupted, || self.commit_fence(form))
+            let why = match retry_while_unavailable(self.lease_length, was_interrupted, || self.commit_fence(form, &kept))
                 .await
             {
                 Ok(Write::Written(())) => {
@@ -51,8 +56,8 @@ impl Fence for JobRecord {
 }
 
 impl JobRecord {
-    async fn commit_fence(&self, form: PublishForm) -> Result<Write<()>, StoreError> {
-        match store::intend_publish(&self.pool, self.job, self.attempt, form).await? {
+    async fn commit_fence(&self, form: PublishForm, kept: &KeptFields) -> Result<Write<()>, StoreError> {
+        match store::intend_publish_with(&self.pool, self.job, self.attempt, form, kept).await? {
             // An earlier try was committed, but the database's reply was lost.
             Write::Refused(found) if found.publish_intended && self.obstacle(&found).is_none() => {
                 store::witness_fence(&self.pool, self.job, self.attempt).await.map(Write::Written)

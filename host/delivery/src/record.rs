@@ -7,7 +7,9 @@
 mod conditions;
 mod end;
 mod kept_files;
+mod pieces;
 mod references;
+mod replies;
 mod rows;
 
 use std::collections::BTreeSet;
@@ -22,10 +24,10 @@ use waybill_attempt::{
     RecordError, SetMember,
 };
 use waybill_plugin::{BuiltDelivery, Destination, JobInputs, RowFilter, SeenSources};
-use waybill_remote::{CheckResult, Journal, ServerFacts};
+use waybill_remote::{CheckResult, ServerFacts};
 use waybill_rules::export_size::{MemberSizes, Size};
 use waybill_rules::job::contract::Contract;
-use waybill_rules::job::evidence::{Acknowledged, Answer, Evidence, PublishForm, Receipt};
+use waybill_rules::job::evidence::{Acknowledged, Answer, Evidence, Receipt};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, NameHolder};
 use waybill_rules::job::quotes::{Fits, Quote};
@@ -105,7 +107,7 @@ pub struct JobRecord {
     pub encrypts: bool,
     /// Why the export is too small to leave without an approval, where its file is kept for that.
     pub too_small: std::sync::OnceLock<String>,
-    /// The store for kept files failed or a replica lags, so the job is tried again only after a delay.
+    /// The store for kept files or the partner was unavailable, or a replica lags. A later try may succeed.
     pub needs_delay: AtomicBool,
     pub rows: std::sync::OnceLock<Option<u64>>,
     /// It is set once the build has begun, if a query has a `row_key`.
@@ -119,18 +121,6 @@ pub struct JobRecord {
     pub unrecorded: Mutex<Option<Evidence>>,
     /// A receipt that will be recorded in the commit of the last write.
     pub receipt: std::sync::OnceLock<Evidence>,
-}
-
-impl Journal for JobRecord {
-    fn published(&self, form: PublishForm, answer: &Answer) -> BoxFuture<'_, ()> {
-        let evidence = Evidence::Publish { form, answer: answer.clone() };
-        Box::pin(async move {
-            if let Err(error) = self.append_evidence(&evidence).await {
-                tracing::error!(job = %self.job, attempt = %self.attempt, %error, "the publish's answer could not be recorded; it is tried again before anything else is");
-                *self.unrecorded.lock().await = Some(evidence);
-            }
-        })
-    }
 }
 
 impl AttemptRecord for JobRecord {
@@ -170,6 +160,15 @@ impl AttemptRecord for JobRecord {
 
     fn answer_to<'a>(&'a self, to: &'a AttemptOnRecord) -> BoxFuture<'a, Result<Option<Acknowledged>, RecordError>> {
         Box::pin(async move { self.with_retries(|| store::answer_to(&self.pool, to)).await.map_err(record_error) })
+    }
+
+    fn reply_ids(&self, job: Uuid) -> BoxFuture<'_, Result<waybill_rules::api::ReplyFields, RecordError>> {
+        let read = move || store::answers::api_results::ids_of(&self.pool, job);
+        Box::pin(async move { self.with_retries(read).await.map_err(record_error) })
+    }
+
+    fn add_commit_reply<'a>(&'a self, reply: &'a waybill_spool::SpoolFile) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(self.store_commit_reply(reply))
     }
 
     fn begins_set(&self) -> Vec<SetMember> {
@@ -350,6 +349,7 @@ impl AttemptRecord for JobRecord {
 
     fn pause(&self) -> BoxFuture<'_, ()> {
         self.was_unreachable.store(false, Ordering::SeqCst);
+        self.needs_delay.store(true, Ordering::SeqCst);
         Box::pin(self.health.mark_unreachable(self.destination, self.job))
     }
 

@@ -4,6 +4,7 @@
 //! depend on the store.
 
 use futures::future::BoxFuture;
+use waybill_rules::api::KeptFields;
 use waybill_rules::job::evidence::{Answer, PublishForm, Receipt};
 
 /// The publish fence.
@@ -11,6 +12,12 @@ pub trait Fence: Send + Sync {
     /// Commits that this attempt, which must still own the job, intends to publish in this form. Unless the result is
     /// `Ok`, nothing that the partner could act on is sent.
     fn intend(&self, form: PublishForm) -> BoxFuture<'_, Result<(), FenceRefused>>;
+
+    /// Like [`Self::intend`], and records with the fence what an API has replied so far.
+    #[doc(hidden)]
+    fn intend_with(&self, form: PublishForm, _kept: KeptFields) -> BoxFuture<'_, Result<(), FenceRefused>> {
+        self.intend(form)
+    }
 }
 
 /// The fence was not committed, or it is not known whether it was.
@@ -29,6 +36,18 @@ pub trait Journal: Send + Sync {
     /// Called immediately with evidence that the partner may remove: the file under its final name, a trigger that
     /// was written, or the receipt of an API.
     fn saw(&self, _seen: Receipt) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
+    /// Records fields of an API's reply. Unless the result is `Ok`, an id among them may be another job's.
+    #[doc(hidden)]
+    fn keep_fields<'a>(&'a self, _kept: &'a KeptFields) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Stores the commit's reply as an answer. If that fails, the fetcher of answers finds it missing and tells a person.
+    #[doc(hidden)]
+    fn keep_reply<'a>(&'a self, _body: &'a [u8]) -> BoxFuture<'a, ()> {
         Box::pin(async {})
     }
 }

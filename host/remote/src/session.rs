@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use waybill_rules::api::ReplyFields;
 use waybill_rules::job::facts::{Entry, Found, Sha256};
 use waybill_spool::SpoolFile;
 
@@ -29,6 +30,8 @@ pub struct Session {
     opened: Option<(Account, Instant)>,
     /// The key of the delivery whose names are observed.
     key: Option<Arc<str>>,
+    /// The ids that an API has given for that delivery.
+    fields: Arc<ReplyFields>,
     /// When it was last given back to a [`crate::SessionCache`].
     pub(crate) given_back: Option<Instant>,
 }
@@ -40,7 +43,7 @@ impl Session {
     /// [`crate::LoginLimiter`].
     pub async fn open(account: &Account, limits: &SessionLimits) -> Result<Self, ConnectError> {
         let transport = account.connector.open(limits).await?;
-        Ok(Self { transport, opened: Some((account.clone(), Instant::now())), key: None, given_back: None })
+        Ok(Self { transport, opened: Some((account.clone(), Instant::now())), key: None, fields: Arc::default(), given_back: None })
     }
 
     /// Calls [`Self::open`] for an endpoint without further options.
@@ -50,13 +53,23 @@ impl Session {
 
     /// A session that stands in for one of any account, and never gets old.
     pub(crate) fn stand_in(transport: Arc<dyn Transport>) -> Self {
-        Self { transport, opened: None, key: None, given_back: None }
+        Self { transport, opened: None, key: None, fields: Arc::default(), given_back: None }
     }
 
     /// Says which delivery the following observations are about. An API is asked by the key.
     #[must_use]
     pub fn for_delivery(self, key: &str) -> Self {
-        Self { key: Some(key.into()), ..self }
+        Self { key: Some(key.into()), fields: Arc::default(), ..self }
+    }
+
+    /// Adds the ids that an API has given to one attempt of that delivery.
+    #[must_use]
+    pub fn with_fields(self, fields: ReplyFields) -> Self {
+        Self { fields: Arc::new(fields), ..self }
+    }
+
+    pub fn fields(&self) -> &ReplyFields {
+        &self.fields
     }
 
     pub fn server(&self) -> &ServerFacts {
@@ -70,6 +83,11 @@ impl Session {
     /// False once a reply was lost, late or unreadable.
     pub fn is_usable(&self) -> bool {
         self.transport.is_usable()
+    }
+
+    /// True while the time lasts for which the server has asked us to wait.
+    pub fn is_asked_to_wait(&self) -> bool {
+        self.transport.asked_wait().is_some_and(|wait| wait.left().is_some())
     }
 
     /// Waits for running requests, at most for [`SessionLimits::goodbye`], and ends the connection.
@@ -92,7 +110,7 @@ impl Session {
     /// Observes a name. The result is [`Found::Absent`] only if the server said so.
     pub async fn stat(&self, name: &str) -> Result<Found, RemoteError> {
         match &self.key {
-            Some(key) => self.transport.stat_delivery(name, key).await,
+            Some(key) => self.transport.stat_delivery(name, key, &self.fields).await,
             None => self.transport.stat(name).await,
         }
     }

@@ -7,6 +7,7 @@
 
 mod api;
 mod effects;
+mod fields;
 
 use std::future::Future;
 use std::sync::atomic::AtomicBool;
@@ -17,6 +18,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{Instrument, info, warn};
+use waybill_rules::api::ReplyFields;
 use waybill_rules::job::evidence::{Answer, AuxiliaryPut, PublishForm, Receipt};
 use waybill_rules::job::facts::{Entry, Found, Listing};
 use waybill_spool::SpoolFile;
@@ -92,6 +94,7 @@ struct Inner {
     upload: OnceLock<Result<(), RemoteError>>,
     trouble: OnceLock<ApiTrouble>,
     is_new_content: AtomicBool,
+    fields: Mutex<ReplyFields>,
     tasks: TaskTracker,
 }
 
@@ -110,6 +113,7 @@ impl Writer {
                 upload,
                 trouble: OnceLock::new(),
                 is_new_content: false.into(),
+                fields: Mutex::default(),
                 tasks,
             }),
         }
@@ -236,7 +240,7 @@ impl Inner {
     async fn commit_fence(&self, grant: Grant) -> Result<(), RemoteError> {
         match grant {
             Grant::Go => Ok(()),
-            Grant::CommitFenceFirst => match self.parts.fence.intend(self.parts.permit.form).await {
+            Grant::CommitFenceFirst => match self.parts.fence.intend_with(self.parts.permit.form, self.kept_fields()).await {
                 Ok(()) => {
                     self.gate().fenced();
                     Ok(())

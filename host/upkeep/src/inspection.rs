@@ -162,7 +162,10 @@ impl Inspector {
         };
         let lookup = StoreLookup { pool, job };
         let (session, mut observation) = match session {
-            Ok(session) => {
+            Ok(mut session) => {
+                if session.capabilities().is_api {
+                    session = session.with_fields(store::answers::api_results::ids_of(pool, job).await?);
+                }
                 let (mut observation, mut uncounted) =
                     (nothing_known(&names, &too_long), UncountedAcknowledgments::default());
                 let read_back = read_back_bytes(pool, &served, &session, &attempt, &recorded).await?;

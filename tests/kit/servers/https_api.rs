@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `POST /imports` | imports the body under its idempotency key |
 //! | `POST /uploads`, `PUT /uploads/ID`, `POST /uploads/ID/commit` | the same in three steps |
-//! | `GET /imports/KEY` | says whether the key was imported |
+//! | `GET /imports/KEY`, `GET /uploads/ID` | says whether it was imported |
 //! | `POST /token` | issues a token to the client `us` |
 //!
 //! It imports a key as often as it is asked to, so that a repeated request shows.
@@ -33,6 +33,7 @@ pub enum Fault {
     /// The reply is 429, and asks to wait for so many seconds.
     RetryAfter(u32),
     Wait(Gate),
+    Reply(Reply),
 }
 
 #[derive(Debug, Clone)]
@@ -161,6 +162,7 @@ async fn answer(state: Arc<Mutex<State>>, request: Request) -> Option<Reply> {
                     ..Reply::new(429, "")
                 });
             }
+            Some(Fault::Reply(reply)) => return Some(reply),
             Some(Fault::Wait(gate)) => gate.pass().await,
             None => {}
         }
@@ -196,10 +198,15 @@ impl State {
                 return Reply::new(204, "");
             }
             ("GET", ["imports", key]) if self.has(key) => return Reply::new(200, r#"{"state": "imported"}"#),
+            ("GET", ["uploads", id]) if self.has_committed(id) => return Reply::new(200, ""),
             _ => return Reply::new(404, ""),
         };
         self.log[place].imported = Some(imported);
         Reply::new(201, "")
+    }
+
+    fn has_committed(&self, id: &str) -> bool {
+        self.log.iter().any(|logged| logged.imported.is_some() && logged.request.target == format!("/uploads/{id}/commit"))
     }
 
     fn has(&self, key: &str) -> bool {

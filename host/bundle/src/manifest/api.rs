@@ -1,6 +1,6 @@
 //! Checks the `[api]` table against the rest of the manifest.
 
-use waybill_rules::api::{ApiTerms, OF_THE_ATTEMPT, OF_THE_DELIVERY};
+use waybill_rules::api::{ApiTerms, COMMIT};
 
 use super::Manifest;
 use crate::document::{Document, DocumentError};
@@ -14,6 +14,38 @@ impl Manifest {
         self.api.as_deref()
     }
 
+    /// Tells the routes in which order the host sends the stages, and which of them give answers.
+    pub(super) fn join_routes(&mut self, document: &Document<'_>) -> Result<(), DocumentError> {
+        for (at, reader) in self.answers.iter().enumerate() {
+            let (key, what) = match (self.api.as_deref_mut(), &reader.route) {
+                (None, None) => continue,
+                (None, Some(_)) => ("route", "`route` is for an API, and there is no [api]; set `name` instead"),
+                (Some(_), None) => ("name", "an API has no folder; set `route` to \"commit\", or to a route under [api.look]"),
+                (Some(api), Some(route)) if route != COMMIT && !api.look.contains_key(route) => {
+                    ("route", "`route` must be \"commit\", or the name of a route under [api.look]")
+                }
+                (Some(_), Some(_)) if reader.accepts_by_silence => {
+                    ("silence", "an API that gives no result has accepted nothing; remove `silence`")
+                }
+                (Some(api), Some(route)) if route == COMMIT && reader.accepts_unnamed_rows && api.commit.delivered.contains(&202) => {
+                    ("unnamed_rows", "a commit that gets 202 is not processed yet, so its reply accepts no rows; read the result from a route under [api.look]")
+                }
+                (Some(api), Some(route)) => {
+                    if !api.results.contains(route) {
+                        api.results.push(route.clone());
+                    }
+                    continue;
+                }
+            };
+            return Err(document.fault(&["answers", &at.to_string(), key], what));
+        }
+        if let Some(api) = self.api.as_deref_mut().filter(|_| self.destination.builtin().is_some()) {
+            api.steps = api.stage.keys().cloned().collect();
+            api.steps.sort_by_key(|name| document.span(&["api", "stage", name, "request"]).map(|span| span.start));
+        }
+        Ok(())
+    }
+
     pub(super) fn check_api(&self, document: &Document<'_>) -> Result<(), DocumentError> {
         let plugin = |what: &str| Err(document.fault(&["destination", "builtin"], what));
         let api = match (self.api(), self.destination.builtin().map(|builtin| builtin.name)) {
@@ -22,15 +54,9 @@ impl Manifest {
             (Some(_), Some("sftp")) => return plugin("this plugin cannot deliver to an API; use \"https\""),
             (Some(api), _) => api,
         };
-        api.check().map_err(|(keys, what)| document.fault(&[vec!["api"], keys].concat(), what))?;
-        if self.destination.builtin().is_some() {
-            check_one_request(api, document)?;
-        }
-        if document.has(&["answers"]) {
-            return Err(
-                document.fault(&["answers"], "answers are fetched from a folder, which an API lacks; remove [answers]")
-            );
-        }
+        api.check()
+            .and_then(|()| api.check_fields(self.destination.builtin().is_some()))
+            .map_err(|(keys, what)| document.fault(&[vec!["api"], keys].concat(), what))?;
         let contract = document.table().iter().find(|(key, _)| key.get_ref().as_ref() == "contract");
         let terms = contract.and_then(|(_, table)| table.get_ref().as_table()).into_iter().flatten();
         match terms.map(|(key, _)| -> &str { key.get_ref() }).find(|term| !TERMS.contains(term)) {
@@ -40,22 +66,6 @@ impl Manifest {
             )),
             None => Ok(()),
         }
-    }
-}
-
-/// The built-in plugin sends only the commit, and has no arguments.
-fn check_one_request(api: &ApiTerms, document: &Document<'_>) -> Result<(), DocumentError> {
-    if let Some(table) = ["stage", "look"].into_iter().find(|table| document.has(&["api", table])) {
-        let what = "the built-in plugin sends one request; remove this route, or write a plugin of your own";
-        return Err(document.fault(&["api", table], what));
-    }
-    let known = [&OF_THE_DELIVERY[..], &OF_THE_ATTEMPT[..]].concat();
-    match api.commit.placeholders().find(|name| !known.contains(name)) {
-        Some(name) => Err(document.fault(
-            &["api", "commit", "request"],
-            format!("the built-in plugin has no value for {{{name}}}; the placeholders are {{{}}}", known.join("}, {")),
-        )),
-        None => Ok(()),
     }
 }
 
@@ -73,7 +83,7 @@ mod tests {
         assert!(Manifest::parse(MANIFEST.split("[api.status]").next().unwrap()).unwrap().contract.is_hidden());
         for (old, new, line, words) in [
             ("file = 'own.wasm'", "builtin = 'sftp'", 6, "cannot deliver to an API"),
-            ("file = 'own.wasm'", "builtin = 'https'", 13, "sends one request"),
+            ("file = 'own.wasm'", "builtin = 'https'", 10, "{id} has no value here"),
             ("POST /u/{id}/done", "GET /u", 10, "must begin with POST or PUT"),
             ("POST /u/{id}/done", "POST https://other.example/u", 10, "must begin with `/`"),
             ("{id}/done", "../done", 10, "`..`"),
@@ -84,7 +94,7 @@ mod tests {
             ("[422]", "[422]\nheaders = { Authorization = 'Bearer x' }", 13, "belong in destinations.toml"),
             ("[422]", "[422]\nfield = 'state'", 13, "`delivered_values` is missing"),
             ("'POST /u'", "'POST /u/new/done'", 14, "also a request of [api.commit]"),
-            ("/d/{key}", "/d/{id}", 16, "use {key} or {name}"),
+            ("/d/{key}", "/d/{nr}", 16, "{nr} has no value here"),
             ("/d/{key}", "/d", 16, "must name the delivery"),
             ("[404]", "[500]", 18, "cannot stand for an absent"),
             ("[404]", "[404]\n[contract]\ncollects = true", 20, "`collects` is about a folder"),

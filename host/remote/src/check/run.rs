@@ -17,7 +17,7 @@ use crate::check::proof::{
 };
 use crate::error::{Refusal, RemoteError};
 use crate::session::Session;
-use crate::transport::api::made_up_key;
+use crate::transport::api::{made_up_ids, made_up_key};
 
 /// The text that the check stores for a server that removes or moves a file once it is read. Stored checks are
 /// recognised by it.
@@ -143,7 +143,8 @@ async fn observe_and_prove(
 /// Asks the status route, if there is one, about a delivery that does not exist.
 async fn check_api(session: &Session) -> Result<CheckResult, RemoteError> {
     let key = made_up_key();
-    let shows = match session.clone().for_delivery(&key).stat(&key).await? {
+    let ids = session.transport.routes().map(|terms| made_up_ids(terms, &key)).unwrap_or_default();
+    let shows = match session.clone().for_delivery(&key).with_fields(ids).stat(&key).await? {
         Found::Absent => trial_result(true, "it does not know a made-up delivery"),
         Found::Present(_) => trial_result(false, "it claims to have a made-up delivery"),
         Found::NotVisible { why } | Found::Unknown { why } => trial_result(false, why),

@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use super::account::{ApiAccount, Url};
 use crate::account::access::Proxy;
 use crate::error::{ConnectError, RemoteError};
-use crate::transport::api::{ApiReply, Call, MAX_BODY_BYTES};
+use crate::transport::api::{ApiReply, Call};
 use crate::transport::asked_wait::AskedWait;
 use crate::transport::http;
 use crate::transport::limits::SessionLimits;
@@ -69,7 +69,7 @@ impl Client {
     }
 
     pub(super) async fn send(&self, call: Call) -> Result<ApiReply, NoReply> {
-        let origin = &self.url.origin;
+        let (origin, most_bytes) = (&self.url.origin, call.most_reply_bytes);
         let opened = http::open(
             (origin.bare_host(), origin.port),
             self.trust.as_ref(),
@@ -96,7 +96,7 @@ impl Client {
                 response.status()
             )));
         }
-        Ok(receive(response, self.limits.request).await)
+        Ok(receive(response, self.limits.request, most_bytes).await)
     }
 
     fn request(
@@ -106,7 +106,7 @@ impl Client {
         sent: &Arc<AtomicU64>,
         over: CancellationToken,
     ) -> Result<Request<Body>, NoReply> {
-        let Call { method, target, headers, body } = call;
+        let Call { method, target, headers, body, .. } = call;
         let has_length = matches!(method, Method::POST | Method::PUT | Method::PATCH);
         let target = format!("{}{target}", self.url.path);
         let body = if bytes == 0 {
@@ -165,20 +165,21 @@ fn interruption(error: &hyper::Error) -> NoReply {
 }
 
 /// The status counts as the reply, even if its body does not arrive.
-async fn receive(response: Response<Incoming>, within: Duration) -> ApiReply {
+async fn receive(response: Response<Incoming>, within: Duration, most_bytes: usize) -> ApiReply {
     let (head, mut incoming) = response.into_parts();
     let mut body = Vec::new();
     let reading = async {
-        while let Some(frame) = incoming.frame().await {
+        while let Some(frame) = tokio::time::timeout(within, incoming.frame()).await.ok()? {
             body.extend(frame.ok()?.into_data().unwrap_or_default());
-            if body.len() > MAX_BODY_BYTES {
+            if body.len() > most_bytes {
                 return None;
             }
         }
         Some(())
     };
-    let is_cut = !matches!(tokio::time::timeout(within, reading).await, Ok(Some(())));
-    body.truncate(MAX_BODY_BYTES);
+    let in_all = within.saturating_mul(u32::try_from(most_bytes.div_ceil(4 << 20)).unwrap_or(u32::MAX));
+    let is_cut = !matches!(tokio::time::timeout(in_all, reading).await, Ok(Some(())));
+    body.truncate(most_bytes);
     let headers = head.headers.iter().filter(|(name, _)| !PRIVATE_HEADERS.contains(&name.as_str()));
     ApiReply {
         status: head.status.as_u16(),

@@ -9,15 +9,16 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use waybill_rules::api::{ApiTerms, DELIVERY, Meaning, PartnerRoute};
-use waybill_rules::job::evidence_codes::NO_STATUS_ROUTE;
+use waybill_rules::api::{ApiTerms, DELIVERY, Meaning, OF_THE_DELIVERY, PartnerRoute, ReplyFields, fields_in_words};
+use waybill_rules::job::evidence_codes::{NO_ID_YET, NO_STATUS_ROUTE};
 use waybill_rules::job::facts::{Entry, Found, Sha256};
 
-use super::account::ApiAccount;
+use super::account::{ApiAccount, Url};
 use super::client::{Client, NoReply};
 use super::credentials::Credentials;
+use super::presigned;
 use crate::error::{ConnectError, CreateError, Refusal, RemoteError};
-use crate::transport::api::{ApiReply, ApiRequest, Call, made_up_key};
+use crate::transport::api::{ApiReply, ApiRequest, Call, Reach, made_up_ids, made_up_key};
 use crate::transport::asked_wait::{AskedWait, LONGEST_WAIT_IN_ATTEMPT, SHORT_WAIT};
 use crate::transport::capabilities::Capabilities;
 use crate::transport::limits::SessionLimits;
@@ -31,6 +32,8 @@ const NO_FILES: &str = "an API has routes, and no folder with files";
 pub(super) type Session = OpenSession<HttpsTransport>;
 
 pub(super) struct HttpsTransport {
+    account: ApiAccount,
+    limits: SessionLimits,
     client: Client,
     credentials: Credentials,
     routes: Arc<ApiTerms>,
@@ -48,9 +51,13 @@ impl Session {
                 why: "it has no routes; add [api] to partner.toml".to_owned(),
             });
         };
+        if let Some(route) = routes.presigned().next().filter(|_| account.presigned_origins.is_empty()) {
+            let why = format!("{} goes to an address that the API names; list its origin under `presigned_origins` in destinations.toml", route.request);
+            return Err(ConnectError::Protocol { server, why });
+        }
         let client = Client::new(account, &account.url, "url", *limits)?;
         let transport =
-            HttpsTransport { client, credentials: Credentials::of(account, *limits)?, routes, pace: OnceLock::new() };
+            HttpsTransport { account: account.clone(), limits: *limits, client, credentials: Credentials::of(account, *limits)?, routes, pace: OnceLock::new() };
         transport.probe().await.map_err(|failure| match failure {
             NoReply::Misconfigured(why) => ConnectError::Protocol { server, why },
             NoReply::Unreachable(why) | NoReply::Interrupted(why) => ConnectError::Unreachable { server, why },
@@ -105,9 +112,11 @@ impl HttpsTransport {
             return Ok(());
         };
         let key = made_up_key();
-        let reply = self.send(status_call(route, &key, &key).map_err(unusable)?).await?;
+        let reply = self.send(status_call(route, &key, &key, &made_up_ids(&self.routes, &key)).map_err(unusable)?).await?;
         let answered = format!("it answered {} with {}", route.request, reply.status_in_words());
         let advice = match reply.status {
+            // A made-up id does not have the form of theirs, and is not ours to see.
+            403 | 500 if self.routes.asks_by_id() && self.client.wait.left().is_none() => return Ok(()),
             _ if reply.says_unavailable() || self.client.wait.left().is_some() => {
                 return Err(NoReply::Unreachable(answered));
             }
@@ -122,8 +131,20 @@ impl HttpsTransport {
     }
 }
 
-fn status_call(route: &PartnerRoute, name: &str, key: &str) -> Result<Call, RemoteError> {
-    Call::compose(route, &[("key", key.to_owned()), ("name", name.to_owned())], ApiRequest::default(), None)
+fn status_call(route: &PartnerRoute, name: &str, key: &str, ids: &ReplyFields) -> Result<Call, RemoteError> {
+    let mut known = vec![("key", key.to_owned()), ("name", name.to_owned())];
+    known.extend(ids.iter().map(|(name, value)| (name.as_str(), value.clone())));
+    Call::compose(route, &known, ApiRequest::default(), None)
+}
+
+/// Our credentials follow a link only below `url`.
+fn target_of_link(url: &Url, link: &str) -> Result<String, RemoteError> {
+    let whole = if link.starts_with('/') { format!("{}{link}", url.origin) } else { link.to_owned() };
+    let linked = Url::parse(&whole.replace('[', "%5B").replace(']', "%5D")).ok().filter(|linked| linked.origin == url.origin);
+    let target = linked.as_ref().and_then(|linked| linked.path.strip_prefix(&url.path)).filter(|rest| rest.starts_with('/'));
+    target.map(str::to_owned).ok_or_else(|| {
+        RemoteError::forbidden(format!("`next_page` names no address below {url}; if it is a cursor, put {{cursor}} into the route"))
+    })
 }
 
 fn remote_error(failure: NoReply) -> RemoteError {
@@ -159,7 +180,17 @@ impl Transport for Session {
         .await
     }
 
-    async fn call(&self, call: Call) -> Result<ApiReply, RemoteError> {
+    async fn call(&self, mut call: Call) -> Result<ApiReply, RemoteError> {
+        let HttpsTransport { account, limits, .. } = &self.inner.transport;
+        match call.reach {
+            Reach::Route => {}
+            Reach::Link => call.target = target_of_link(&account.url, &call.target)?,
+            Reach::Presigned => {
+                let client = presigned::client(account, *limits, &mut call).map_err(RemoteError::forbidden)?;
+                let send = |_| async move { presigned::send(&client, call).await.map_err(remote_error) };
+                return self.run("a request", Duration::MAX, send).await;
+            }
+        }
         // A request may take as long as it makes progress. The client limits each of its steps.
         self.run("a request", Duration::MAX, |inner| async move {
             let only_reads = call.method.is_safe();
@@ -177,14 +208,18 @@ impl Transport for Session {
         .await
     }
 
-    async fn stat_delivery(&self, name: &str, key: &str) -> Result<Found, RemoteError> {
+    async fn stat_delivery(&self, name: &str, key: &str, ids: &ReplyFields) -> Result<Found, RemoteError> {
         let Some(route) = &self.inner.transport.routes.status else {
             return Ok(Found::NotVisible { why: NO_STATUS_ROUTE.text.to_owned() });
         };
-        let reply = self.call(status_call(route, name, key)?).await?;
+        if !route.placeholders().all(|one| OF_THE_DELIVERY.contains(&one) || ids.contains_key(one)) {
+            return Ok(Found::NotVisible { why: NO_ID_YET.text.to_owned() });
+        }
+        let reply = self.call(status_call(route, name, key, ids)?).await?;
+        let name = if self.inner.transport.routes.asks_by_id() { fields_in_words(ids) } else { name.to_owned() };
         Ok(match route.meaning(reply.status, &reply.body) {
             Meaning::Delivered => {
-                Found::Present(Entry { name: name.to_owned(), kind: DELIVERY.to_owned(), bytes: None, modified: None })
+                Found::Present(Entry { name, kind: DELIVERY.to_owned(), bytes: None, modified: None })
             }
             Meaning::Absent => Found::Absent,
             Meaning::Refused | Meaning::Nothing => Found::Unknown {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use waybill_rules::api::{MADE_UP_KEY, PartnerRoute, fill};
+use waybill_rules::api::{ApiTerms, MADE_UP_KEY, PartnerRoute, ReplyFields, fill};
 
 use crate::error::RemoteError;
 use crate::transport::new_file::{Content, NewFile, UploadVisibility};
@@ -15,7 +15,9 @@ use crate::transport::new_file::{Content, NewFile, UploadVisibility};
 /// The most bytes that a plugin may put into a body, and that it gets of a reply, as the plugin interface promises.
 pub(crate) const MAX_BODY_BYTES: usize = 1024 * 1024;
 /// The most bytes of an argument, as the plugin interface promises.
-const MAX_ARGUMENT_BYTES: usize = 1024;
+pub(crate) const MAX_ARGUMENT_BYTES: usize = 1024;
+/// The most bytes of a result's reply in which the host itself looks for fields.
+pub(crate) const MAX_PARSED_BYTES: usize = 8 << 20;
 
 /// Everything that could have a meaning in a URL.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -65,6 +67,18 @@ pub(crate) struct Call {
     pub target: String,
     pub headers: HeaderMap,
     pub body: Vec<NewFile>,
+    pub reach: Reach,
+    pub most_reply_bytes: usize,
+}
+
+/// What the target of a call is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reach {
+    Route,
+    /// An address from a reply, which must lie below the destination's `url`.
+    Link,
+    /// An address from a reply, which must be at a listed origin and gets no credentials.
+    Presigned,
 }
 
 impl ApiRequest {
@@ -110,8 +124,10 @@ impl Call {
             let found = values.iter().find(|(name, _)| *name == wanted).map(|(_, value)| String::clone(value));
             found.ok_or_else(|| invalid(format!("the route {} needs the argument {wanted:?}", route.request)))
         };
-        let target = fill(route.target(), |name| in_url(name, &value(name)?))?;
-        let mut call = Self::bare(route.method(), target)?;
+        let mut call = match route.address() {
+            Some(name) => Self { reach: Reach::Presigned, ..Self::bare(route.method(), value(name)?)? },
+            None => Self::bare(route.method(), fill(route.target(), |name| in_url(name, &value(name)?))?)?,
+        };
         for (name, template) in &route.headers {
             call.set_header(name, &fill(template, value)?)?;
         }
@@ -119,13 +135,22 @@ impl Call {
             call.set_header(CONTENT_TYPE.as_str(), content_type)?;
         }
         call.body = body(request.body, file)?;
+        if call.body.is_empty() && route.body.as_ref().is_some_and(|body| !body.is_empty()) {
+            let mut filled = String::new();
+            for (text, placeholder) in route.body_parts() {
+                filled += text;
+                filled += &in_body(route.body_type(), &placeholder.map(value).transpose()?.unwrap_or_default());
+            }
+            call.set_header(CONTENT_TYPE.as_str(), route.body_type())?;
+            call.body.push(literal(filled.into()));
+        }
         Ok(call)
     }
 
     /// A request without headers and without a body.
     pub(crate) fn bare(method: &str, target: String) -> Result<Self, RemoteError> {
         let method = Method::from_bytes(method.as_bytes()).map_err(|error| invalid(error.to_string()))?;
-        Ok(Self { method, target, headers: HeaderMap::new(), body: Vec::new() })
+        Ok(Self { method, target, headers: HeaderMap::new(), body: Vec::new(), reach: Reach::Route, most_reply_bytes: MAX_BODY_BYTES })
     }
 
     /// A copy of a request that only reads, and so can be repeated.
@@ -135,6 +160,7 @@ impl Call {
             target: self.target.clone(),
             headers: self.headers.clone(),
             body: Vec::new(),
+            ..*self
         })
     }
 
@@ -166,7 +192,6 @@ fn check_arguments(
 
 /// Escapes a value. Some servers resolve dots and slashes even if they are escaped, so a plugin's value may have none.
 fn in_url(placeholder: &str, value: &str) -> Result<String, RemoteError> {
-    let escaped = |text: &str| utf8_percent_encode(text, RESERVED).to_string();
     match placeholder {
         "name" => Ok(value.split('/').map(escaped).collect::<Vec<_>>().join("/")),
         "sha256_base64" => Ok(escaped(value)),
@@ -174,6 +199,24 @@ fn in_url(placeholder: &str, value: &str) -> Result<String, RemoteError> {
             "the argument {placeholder:?} could lead to another route, because it is empty, a dot or two, or has a slash"
         ))),
         _ => Ok(escaped(value)),
+    }
+}
+
+pub(crate) fn escaped(text: &str) -> String {
+    utf8_percent_encode(text, RESERVED).to_string()
+}
+
+/// Escapes a value for a body of this media type.
+fn in_body(media_type: &str, value: &str) -> String {
+    if media_type.contains("json") {
+        let quoted = serde_json::Value::from(value).to_string();
+        quoted.get(1..quoted.len() - 1).unwrap_or_default().to_owned()
+    } else if media_type.contains("xml") {
+        value.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;").replace('\'', "&apos;")
+    } else if media_type.contains("urlencoded") {
+        escaped(value)
+    } else {
+        value.to_owned()
     }
 }
 
@@ -199,6 +242,11 @@ fn body(pieces: Vec<BodyPiece>, mut file: Option<NewFile>) -> Result<Vec<NewFile
 /// A key that no delivery has, with which the status route is tested.
 pub(crate) fn made_up_key() -> String {
     format!("{MADE_UP_KEY}{}", uuid::Uuid::new_v4())
+}
+
+/// Gives each placeholder of the status route this made-up key.
+pub(crate) fn made_up_ids(terms: &ApiTerms, key: &str) -> ReplyFields {
+    terms.status.iter().flat_map(PartnerRoute::placeholders).map(|name| (name.to_owned(), key.to_owned())).collect()
 }
 
 pub(crate) fn literal(bytes: Bytes) -> NewFile {

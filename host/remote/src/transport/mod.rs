@@ -15,6 +15,7 @@ pub(crate) mod limits;
 pub(crate) mod new_file;
 pub(crate) mod open_session;
 pub(crate) mod readable;
+pub(crate) mod reply_fields;
 pub(crate) mod requests;
 pub(crate) mod server_facts;
 pub(crate) mod settings;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use tokio::sync::mpsc::Sender;
-use waybill_rules::api::ApiTerms;
+use waybill_rules::api::{ApiTerms, ReplyFields};
 use waybill_rules::job::facts::{Entry, Found, Sha256};
 
 use crate::error::{CreateError, Refusal, RemoteError};
@@ -144,8 +144,8 @@ pub(crate) trait Transport: Lifecycle {
         Err(not_offered(Support::Lacking("this destination is no API")))
     }
 
-    /// Observes the final name of the delivery with this key. Only an API needs the key.
-    async fn stat_delivery(&self, name: &str, _key: &str) -> Result<Found, RemoteError> {
+    /// Observes the final name of the delivery with this key. Only an API needs the key, or its own ids.
+    async fn stat_delivery(&self, name: &str, _key: &str, _ids: &ReplyFields) -> Result<Found, RemoteError> {
         self.stat(name).await
     }
 

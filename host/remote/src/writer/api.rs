@@ -2,7 +2,7 @@
 //!
 //! The commit is the attempt's publish. It is sent at most once, after the fence, with the delivery key as its
 //! idempotency key. The host reads its reply by the manifest, whatever the plugin makes of it. Of a reply only the status
-//! is recorded, because its body may quote the file.
+//! and the named fields are evidence, because its body may quote the file.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,13 +10,13 @@ use std::sync::atomic::Ordering;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, info};
 use waybill_rules::answers::AnswerResult;
-use waybill_rules::api::{ApiTerms, Meaning, PartnerRoute};
+use waybill_rules::api::{ApiTerms, COMMIT, Meaning, PartnerRoute};
 use waybill_rules::job::evidence::{Acknowledged, Answer, Receipt};
 
 use super::{Inner, SentFile, Writer};
 use crate::error::RemoteError;
 use crate::gate::quoted;
-use crate::transport::api::{ApiReply, ApiRequest, ApiTrouble, Call};
+use crate::transport::api::{ApiReply, ApiRequest, ApiTrouble, Call, MAX_BODY_BYTES, MAX_PARSED_BYTES};
 use crate::transport::asked_wait::LONGEST_WAIT_IN_ATTEMPT;
 use crate::transport::new_file::{Content, NewFile, UploadVisibility};
 
@@ -24,19 +24,25 @@ impl Writer {
     /// Sends a request to one of the routes that prepare the commit.
     pub async fn stage(&self, route: &str, request: ApiRequest) -> Result<ApiReply, RemoteError> {
         let routes = self.routes()?;
-        let Some(route) = routes.stage.get(route) else {
+        let Some(route) = routes.stage.get(route).cloned() else {
             return Err(RemoteError::forbidden(format!("{} is not a route under [api.stage]", quoted(route))));
         };
-        let (carries_file, line) = (request.carries_file(), route.request.clone());
-        let call = self.inner.compose(route, request, self.inner.parts.lost.clone(), UploadVisibility::AtOnce)?;
+        let carries_file = request.carries_file();
+        let call = self.inner.compose(&route, request, self.inner.parts.lost.clone(), UploadVisibility::AtOnce)?;
         if routes.commit.matches(call.method.as_str(), &call.target) {
             return Err(RemoteError::forbidden("with these arguments, the request would be the commit"));
         }
         self.inner.require_job_owned()?;
         self.inner.gate().ask_to_stage(carries_file)?;
         self.run(|inner| async move {
-            let reply = inner.parts.session.transport.call(call).await.and_then(ApiReply::whole);
-            inner.note_trouble(&line, &reply);
+            let mut reply = inner.parts.session.transport.call(call).await.and_then(ApiReply::whole);
+            inner.note_trouble(&route, &reply);
+            if let Ok(accepted) = &reply
+                && accepted.is_accepted
+                && let Err(why) = inner.keep_from(&routes, &route, accepted).await
+            {
+                reply = Err(RemoteError::NotSent { why });
+            }
             if carries_file {
                 let is_whole = reply.as_ref().is_ok_and(|reply| reply.is_accepted);
                 inner.outcome().sent = is_whole.then(|| inner.sent_file());
@@ -49,13 +55,35 @@ impl Writer {
         .await
     }
 
-    /// Sends the one irreversible request.
-    pub async fn commit(&self, request: ApiRequest) -> Result<ApiReply, RemoteError> {
+    /// Sends the stages that the host sends by itself, and then the one irreversible request. `request` goes to the first of
+    /// them that has no body of its own.
+    pub async fn commit(&self, mut request: ApiRequest) -> Result<ApiReply, RemoteError> {
+        let routes = self.routes()?;
+        for (name, route) in routes.steps.iter().filter_map(|name| routes.stage.get_key_value(name)) {
+            let own = if route.body.is_none() { std::mem::take(&mut request) } else { ApiRequest::default() };
+            let mut reply = self.stage(name, own).await?;
+            if !reply.is_accepted {
+                reply.body = [format!("(to {}) ", route.request).into_bytes(), reply.body].concat();
+                return Ok(reply);
+            }
+        }
+        self.commit_only(request).await
+    }
+
+    async fn commit_only(&self, request: ApiRequest) -> Result<ApiReply, RemoteError> {
         let (routes, parts, carries_file) = (self.routes()?, &self.inner.parts, request.carries_file());
+        // Of two arguments with one name, the first is sent.
+        let arguments = request.arguments.iter().rev().filter(|(name, _)| routes.keeps_argument(name)).cloned().collect();
         // After the fence, losing the job does not stop the request.
         let visibility = UploadVisibility::AtTheEnd { not_after: parts.times.not_after };
         let mut call = self.inner.compose(&routes.commit, request, CancellationToken::new(), visibility)?;
         call.set_header(&routes.idempotency_header, &self.inner.idempotency_key())?;
+        // A call that the gate will refuse must not change the recorded ids.
+        let _ = self.inner.gate().clone().ask_to_commit(carries_file)?;
+        self.inner.keep(&routes, arguments).await.map_err(|why| RemoteError::NotSent { why })?;
+        if routes.asks_by_id() {
+            self.inner.require_open_import().await?;
+        }
         // An attempt that has not passed the fence is easier to replace.
         if let Some(wait) = parts.session.transport.asked_wait() {
             wait.obey(LONGEST_WAIT_IN_ATTEMPT).await.map_err(|why| RemoteError::NotSent { why })?;
@@ -66,7 +94,7 @@ impl Writer {
         let grant = self.inner.gate().ask_to_commit(carries_file)?;
         self.run(|inner| async move {
             inner.commit_fence(grant).await?;
-            inner.commit(&routes.commit, call).instrument(tracing::info_span!("publish")).await
+            inner.commit(&routes, call).instrument(tracing::info_span!("publish")).await
         })
         .await
     }
@@ -113,7 +141,8 @@ impl Inner {
         visibility: UploadVisibility,
     ) -> Result<Call, RemoteError> {
         let (names, file) = (&self.parts.names, self.parts.file.clone());
-        let known = [
+        let fields = self.fields().clone();
+        let mut known = vec![
             ("key", names.key.clone()),
             ("name", names.final_name.clone()),
             ("attempt", names.attempt.clone()),
@@ -121,27 +150,41 @@ impl Inner {
             ("sha256", file.sha256().to_string()),
             ("sha256_base64", data_encoding::BASE64.encode(&file.sha256().0)),
         ];
+        let not_given = fields.iter().filter(|(name, _)| request.arguments.iter().all(|(given, _)| given != *name));
+        known.extend(not_given.map(|(name, value)| (name.as_str(), value.clone())));
         Call::compose(route, &known, request, Some(NewFile { content: Content::Built { file, lost }, visibility }))
     }
 
-    async fn commit(&self, route: &PartnerRoute, call: Call) -> Result<ApiReply, RemoteError> {
+    async fn commit(&self, routes: &ApiTerms, mut call: Call) -> Result<ApiReply, RemoteError> {
+        let (route, is_result) = (&routes.commit, routes.results.iter().any(|result| result == COMMIT));
+        if is_result {
+            call.most_reply_bytes = MAX_PARSED_BYTES;
+        }
         let mut reply = self.parts.session.transport.call(call).await;
         let answer = match &mut reply {
             Ok(reply) => {
-                let answer = answer(route, reply);
+                let mut answer = answer(route, reply);
+                if answer == Answer::Acknowledged
+                    && let Err(why) = self.keep_from(routes, route, reply).await
+                {
+                    answer = Answer::Unanswered { why };
+                }
                 reply.is_accepted = answer == Answer::Acknowledged;
                 Some(answer)
             }
             Err(RemoteError::Unknown { why }) => Some(Answer::Unanswered { why: why.clone() }),
             Err(_) => None,
         };
-        self.note_trouble(&route.request, &reply);
+        self.note_trouble(route, &reply);
         let (form, journal) = (self.parts.permit.form, &self.parts.journal);
         match &reply {
             // The receipt is recorded first, because it proves the delivery by itself.
             Ok(reply) if reply.is_accepted => {
                 self.outcome().sent = Some(self.sent_file());
                 journal.saw(Receipt { acknowledgments: vec![self.receipt(route, reply)], ..Receipt::default() }).await;
+                if is_result && !reply.is_cut {
+                    journal.keep_reply(&reply.body).await;
+                }
             }
             Ok(reply) if matches!(reply.status, 200..400 | 404 | 405) && !route.delivered.contains(&reply.status) => {
                 let (request, status) = (&route.request, reply.status_in_words());
@@ -159,6 +202,9 @@ impl Inner {
             info!(?answer, attempt = %self.parts.names.attempt, "the commit was answered");
         }
         self.gate().published(answer.as_ref());
+        if let Ok(reply) = &mut reply {
+            reply.body.truncate(MAX_BODY_BYTES);
+        }
         reply
     }
 
@@ -179,8 +225,15 @@ impl Inner {
         SentFile { temporary: None, bytes: self.parts.file.bytes(), read_back: false }
     }
 
-    fn note_trouble(&self, request: &str, reply: &Result<ApiReply, RemoteError>) {
+    fn note_trouble(&self, route: &PartnerRoute, reply: &Result<ApiReply, RemoteError>) {
+        let (request, is_presigned) = (&route.request, route.address().is_some());
         let trouble = match reply {
+            Err(RemoteError::Forbidden { why }) => ApiTrouble::NeedsAttention(why.clone()),
+            Err(RemoteError::NotSent { .. }) if is_presigned => ApiTrouble::Passing,
+            Ok(reply) if is_presigned && matches!(reply.status, 401 | 403) => ApiTrouble::NeedsAttention(format!(
+                "the presigned address answered {request} with {}; check that the method, `content_type` and `headers` in partner.toml are those that the API has signed",
+                reply.status_in_words()
+            )),
             Ok(reply) if reply.status == 403 && reply.headers.iter().any(|(name, _)| name == "retry-after") => {
                 ApiTrouble::Passing
             }

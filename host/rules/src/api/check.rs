@@ -1,7 +1,7 @@
 //! Finds what is wrong with an `[api]` table, before any request is made by it.
 
 use super::route::{PartnerRoute, fill, placeholders};
-use super::{ApiTerms, OF_THE_ATTEMPT, OF_THE_DELIVERY};
+use super::{ApiTerms, OF_THE_ATTEMPT};
 
 /// The headers that the host sets, or that would change how a request is framed.
 const RESERVED_HEADERS: [&str; 9] = [
@@ -40,6 +40,7 @@ impl ApiTerms {
                 .and_then(|()| self.check_headers(route))
                 .and_then(|()| check_placeholders(kind, route))
                 .and_then(|()| check_statuses(kind, route))
+                .and_then(|()| check_other_keys(kind, route))
                 .and_then(|()| check_field(kind, route))
                 .and_then(|()| self.check_apart_from_commit(kind, route))
                 .map_err(|(key, what)| ([path, vec![key]].concat(), what))?;
@@ -73,8 +74,8 @@ impl ApiTerms {
 }
 
 fn check_header_name(name: &str) -> Result<(), String> {
-    if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_')) {
-        return Err(format!("{name:?} is not the name of a header; use letters, digits and `-`"));
+    if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c)) {
+        return Err(format!("{name:?} is not the name of a header; write it in ASCII, without blanks, colons or brackets"));
     }
     if RESERVED_HEADERS.contains(&name.to_ascii_lowercase().as_str()) {
         return Err(format!(
@@ -92,6 +93,8 @@ fn check_request(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
     let Ok(sample) = fill(route.target(), |_| Ok::<_, std::convert::Infallible>("x".to_owned()));
     let what = if !methods.contains(&route.method()) {
         format!("this request must begin with {}, a blank and a path", methods.join(" or "))
+    } else if route.address().is_some() && matches!(kind, Kind::Stage | Kind::Look) {
+        return Ok(());
     } else if !sample.starts_with('/') {
         "the path must begin with `/`; the server's address is `url` in destinations.toml".to_owned()
     } else if !sample.chars().all(|c| c.is_ascii_alphanumeric() || "-._~!$&'()*+,;=:@/?%".contains(c)) {
@@ -111,16 +114,13 @@ fn check_placeholders(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> 
             _ if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') => {
                 "is not a placeholder; use letters, digits and `_` between braces"
             }
-            Kind::Status if !OF_THE_DELIVERY.contains(&name) => {
-                "is not known when the host asks for the status; use {key} or {name}"
-            }
-            Kind::Look if OF_THE_ATTEMPT.contains(&name) => "is known only in [api.stage] and [api.commit]",
+            Kind::Status | Kind::Look if OF_THE_ATTEMPT.contains(&name) => "is known only in [api.stage] and [api.commit]",
             Kind::Commit | Kind::Status | Kind::Stage | Kind::Look => continue,
         };
         return Err((key, format!("{{{name}}} {what}")));
     }
     if kind == Kind::Status && route.placeholders().next().is_none() {
-        return Err(("request", "the status route must name the delivery; add {key} or {name}".to_owned()));
+        return Err(("request", "the status route must name the delivery; add {key}, {name} or a field from `keep`".to_owned()));
     }
     Ok(())
 }
@@ -163,13 +163,33 @@ fn check_statuses(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
     }
 }
 
+fn check_other_keys(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
+    let sample: String = route.body_parts().flat_map(|(text, name)| [text, name.map_or("", |_| "1")]).collect();
+    let is_json = route.body_type().ends_with("json") && !sample.is_empty();
+    let (key, what) = match route.result_key() {
+        Some(key) if kind != Kind::Look => (key, "belongs to the route of a result, under [api.look]; remove it here"),
+        _ if kind == Kind::Status && !route.keep.is_empty() => ("keep", "belongs to a stage or the commit; move it there"),
+        _ if route.body.is_some() && matches!(kind, Kind::Status | Kind::Look) => ("body", "belongs to a stage or the commit; remove it here"),
+        _ if route.body.is_none() && route.content_type.is_some() => ("content_type", "is the type of `body`; set that of the file under [options]"),
+        _ if is_json && serde_json::from_str::<serde_json::Value>(&sample).is_err() => ("body", "is not JSON; correct it, or set `content_type`"),
+        _ if route.waiting.contains(&200) => ("waiting", "cannot have 200; tell such replies apart with `field`"),
+        _ if route.ready_values.iter().any(|value| route.waiting_values.contains(value)) => ("waiting_values", "has a value of `ready_values`; keep one"),
+        _ => return Ok(()),
+    };
+    Err((key, format!("`{key}` {what}")))
+}
+
 fn check_field(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
     let has_values = !route.delivered_values.is_empty() || !route.absent_values.is_empty();
     let (key, what) = match (&route.field, kind) {
-        (None, _) if !has_values => return Ok(()),
+        (None, _) if !has_values && route.ready_values.is_empty() && route.waiting_values.is_empty() => return Ok(()),
         (None, _) => ("field", "`field` is missing: name the field of the JSON reply that has these values"),
-        (Some(_), Kind::Stage | Kind::Look) => {
-            ("field", "`field` belongs to [api.commit] and [api.status]; remove it here")
+        (Some(_), Kind::Look) if has_values || route.ready_values.is_empty() => {
+            ("field", "list the values of this field under `ready_values` and `waiting_values`")
+        }
+        (Some(_), Kind::Look) => return Ok(()),
+        (Some(_), Kind::Stage) => {
+            ("field", "`field` belongs to [api.commit], [api.status] and [api.look]; remove it here")
         }
         (Some(_), _) if route.method() == "HEAD" => ("field", "the reply to HEAD has no fields; use GET"),
         (Some(_), _) if route.delivered_values.is_empty() => {

@@ -4,11 +4,14 @@
 //! which no check can test. A status that the table does not list proves nothing.
 
 mod check;
+mod check_fields;
+mod fields;
 mod route;
 
 use std::collections::BTreeMap;
 
-pub use route::{Meaning, PartnerRoute, fill, placeholders};
+pub use fields::{KeptFields, ReplyFields, fields_in_words};
+pub use route::{Meaning, PartnerRoute, fill, header_of, node_at, placeholders, text_of};
 use serde::{Deserialize, Serialize};
 
 /// The kind of the entry by which a status route says that the partner has a delivery. Evidence stores it.
@@ -20,6 +23,10 @@ pub const MADE_UP_KEY: &str = "waybill-check-";
 pub const OF_THE_DELIVERY: [&str; 2] = ["key", "name"];
 /// The placeholders that the host fills in the routes `stage` and `commit`.
 pub const OF_THE_ATTEMPT: [&str; 4] = ["attempt", "bytes", "sha256", "sha256_base64"];
+/// The placeholders that the host fills for each page of a result.
+pub const OF_A_PAGE: [&str; 3] = ["cursor", "offset", "page"];
+/// The `route` of a reader that reads the commit's own reply.
+pub const COMMIT: &str = "commit";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -38,6 +45,12 @@ pub struct ApiTerms {
     /// Requests that change nothing.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub look: BTreeMap<String, PartnerRoute>,
+    /// With the built-in plugin: the stages in the order of the manifest, in which the host sends them.
+    #[serde(skip_deserializing, skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<String>,
+    /// The routes that readers of answers name.
+    #[serde(skip_deserializing, skip_serializing_if = "Vec::is_empty")]
+    pub results: Vec<String>,
 }
 
 fn usual_idempotency_header() -> String {
@@ -53,7 +66,9 @@ impl ApiTerms {
     /// A sentence for each route, in the order of a delivery.
     pub fn in_words(&self) -> Vec<String> {
         let looks = self.look.values().map(|route| format!("{} only looks", route.request));
-        let stages = self.stage.values().map(|route| format!("{} prepares the delivery", route.request));
+        let mut stages: Vec<_> = self.stage.iter().collect();
+        stages.sort_by_key(|(name, _)| self.steps.iter().position(|step| step == *name));
+        let stages = stages.into_iter().map(|(_, route)| format!("{} prepares the delivery", route.request));
         let commit = format!("{} delivers, and is sent once: {}", self.commit.request, self.commit.proofs_in_words());
         let status = self
             .status

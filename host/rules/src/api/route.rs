@@ -31,6 +31,33 @@ pub struct PartnerRoute {
     pub delivered_values: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub absent_values: Vec<String>,
+    /// The body of a request that does not carry the file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub body: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub content_type: Option<String>,
+    /// The fields that are taken from an accepted reply, each with its place.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub keep: BTreeMap<String, String>,
+    /// For a result: the route that must be ready before this one is asked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+    /// The statuses of a result that is not complete yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waiting: Vec<u16>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waiting_values: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ready_values: Vec<String>,
+    /// The place of the next page's cursor or address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_page: Option<String>,
+    /// The place of the list that a page has a part of.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub items: Option<String>,
+    /// The place of that list's whole length.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub total: Option<String>,
 }
 
 /// What a reply to the commit or to the status route proves.
@@ -52,9 +79,42 @@ impl PartnerRoute {
         self.request.split_once(' ').map_or("", |(_, target)| target)
     }
 
-    /// The placeholders of the target and of the headers.
+    /// The placeholder that is the whole target, if the request goes to a presigned address.
+    pub fn address(&self) -> Option<&str> {
+        self.target().strip_prefix('{')?.strip_suffix('}').filter(|name| is_name(name))
+    }
+
+    /// The first key that is set, of those that only the route of a result can have.
+    pub(super) fn result_key(&self) -> Option<&'static str> {
+        [
+            ("after", self.after.is_some()),
+            ("waiting", !self.waiting.is_empty()),
+            ("waiting_values", !self.waiting_values.is_empty()),
+            ("ready_values", !self.ready_values.is_empty()),
+            ("next_page", self.next_page.is_some()),
+            ("items", self.items.is_some()),
+            ("total", self.total.is_some()),
+        ]
+        .into_iter()
+        .find_map(|(key, is_set)| is_set.then_some(key))
+    }
+
+    /// The media type of `body`.
+    pub fn body_type(&self) -> &str {
+        self.content_type.as_deref().unwrap_or("application/json")
+    }
+
+    /// Cuts `body` into pieces, each with the placeholder that follows it. Braces around anything but a name are text.
+    pub fn body_parts(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
+        self.body.as_deref().unwrap_or_default().split_inclusive('}').map(|part| {
+            let placed = part.strip_suffix('}').and_then(|rest| rest.rsplit_once('{'));
+            placed.filter(|(_, name)| is_name(name)).map_or((part, None), |(text, name)| (text, Some(name)))
+        })
+    }
+
+    /// The placeholders of the target, the headers and the body.
     pub fn placeholders(&self) -> impl Iterator<Item = &str> {
-        placeholders(self.target()).chain(self.headers.values().flat_map(|value| placeholders(value)))
+        placeholders(self.target()).chain(self.headers.values().flat_map(|value| placeholders(value))).chain(self.body_parts().filter_map(|(_, name)| name))
     }
 
     /// True if some values of the placeholders make this request. Case is ignored, because some servers ignore it.
@@ -101,12 +161,38 @@ impl PartnerRoute {
 
 /// A text, number or boolean in a JSON document, as text.
 fn value_of(field: &str, body: &[u8]) -> Option<String> {
-    let document: Value = serde_json::from_slice(body).ok()?;
-    match field.split('.').try_fold(&document, |value, key| value.get(key))? {
+    text_of(node_at(&serde_json::from_slice(body).ok()?, field)?)
+}
+
+/// The header's name, if a field's place is `header:NAME`.
+pub fn header_of(place: &str) -> Option<&str> {
+    place.strip_prefix("header:").map(str::trim)
+}
+
+/// Follows a path with dots between keys and positions. A dot alone is the whole document.
+pub fn node_at<'a>(document: &'a Value, path: &str) -> Option<&'a Value> {
+    if path == "." {
+        return Some(document);
+    }
+    // A key may have dots of its own, as `@odata.nextLink` has.
+    let nested = path.split('.').try_fold(document, |value, key| match value {
+        Value::Array(items) => items.get(key.parse::<usize>().ok()?),
+        _ => value.get(key),
+    });
+    nested.or_else(|| document.get(path))
+}
+
+/// A text, number or boolean, as text.
+pub fn text_of(value: &Value) -> Option<String> {
+    match value {
         Value::String(text) => Some(text.clone()),
-        value @ (Value::Bool(_) | Value::Number(_)) => Some(value.to_string()),
+        Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
         Value::Null | Value::Array(_) | Value::Object(_) => None,
     }
+}
+
+pub(super) fn is_name(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
 /// Cuts a text into pieces, each with the placeholder that follows it.

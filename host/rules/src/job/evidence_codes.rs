@@ -20,6 +20,8 @@ pub struct EvidenceCode {
 
 pub const NO_STATUS_ROUTE: EvidenceCode =
     EvidenceCode { code: "no_status_route", field: "why", text: "the API has no status route", is_prefix: false };
+pub const NO_ID_YET: EvidenceCode =
+    EvidenceCode { code: "no_id_yet", field: "why", text: "the API has given no id to ask by", is_prefix: false };
 pub const NOT_SEEN_AFTER_READ: EvidenceCode =
     EvidenceCode { code: "not_seen_after_read", field: "hashed_by", text: "not_seen_after_read", is_prefix: false };
 pub const TRIGGER_REMOVED: EvidenceCode =
@@ -27,7 +29,7 @@ pub const TRIGGER_REMOVED: EvidenceCode =
 pub const READ_BY_PLUGIN: EvidenceCode =
     EvidenceCode { code: "read_by_plugin", field: "reason", text: "[read by the plugin]", is_prefix: true };
 
-const ALL: [EvidenceCode; 4] = [NO_STATUS_ROUTE, NOT_SEEN_AFTER_READ, TRIGGER_REMOVED, READ_BY_PLUGIN];
+const ALL: [EvidenceCode; 5] = [NO_STATUS_ROUTE, NO_ID_YET, NOT_SEEN_AFTER_READ, TRIGGER_REMOVED, READ_BY_PLUGIN];
 
 pub fn to_stored(evidence: &Evidence) -> serde_json::Result<Value> {
     let mut document = serde_json::to_value(evidence)?;

@@ -9,6 +9,7 @@
 //! passed already.
 
 use uuid::Uuid;
+use waybill_rules::api::KeptFields;
 use waybill_rules::job::evidence::PublishForm;
 use waybill_rules::job::status::Status;
 
@@ -16,6 +17,7 @@ use crate::database::boundary::{AskTheRow, Boundary};
 use crate::database::connection::Connection;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
+use crate::database::storable;
 use crate::database::write::Write;
 use crate::restores::journal_entries::journal_publish;
 use crate::restores::witness::CommittedFence;
@@ -23,7 +25,16 @@ use crate::restores::witness::CommittedFence;
 /// Commits that this attempt is about to publish in this form. After a lost reply the row tells: only this attempt could
 /// have set it, and only once.
 pub async fn intend_publish(pool: &Pool, job: Uuid, attempt: Uuid, form: PublishForm) -> Result<Write<()>, StoreError> {
-    let detail = serde_json::json!({ "form": form });
+    intend_publish_with(pool, job, attempt, form, &KeptFields::default()).await
+}
+
+/// Like [`intend_publish`]. What an API has replied so far goes into the event, and so into the journal.
+pub async fn intend_publish_with(pool: &Pool, job: Uuid, attempt: Uuid, form: PublishForm, kept: &KeptFields) -> Result<Write<()>, StoreError> {
+    let detail = if *kept == KeptFields::default() {
+        serde_json::json!({ "form": form })
+    } else {
+        storable::document(serde_json::json!({ "form": form, "api": kept }))
+    };
     let boundary = Boundary {
         act: "intend_publish",
         job,

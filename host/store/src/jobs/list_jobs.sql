@@ -6,14 +6,16 @@ WITH matching AS NOT MATERIALIZED (
       AND (cardinality($2::text[]) = 0 OR status = ANY($2))
       AND (cardinality($3::uuid[]) = 0 OR destination_id = ANY($3))
       AND ($5::text IS NULL OR created_by = $5)
-      -- A set is one delivery. Its members are listed if they are asked for by name, or by a state that needs a person.
-      AND (member_of IS NULL OR coalesce($4::text, $11::text) IS NOT NULL OR (status = ANY($2) AND status IN ('Failed', 'OutcomeUnknown')))
+      -- A set or a run is one line. Its members or pieces are listed if they are asked for by name, or by a state that needs a person.
+      AND ((member_of IS NULL AND piece_of IS NULL) OR coalesce($4::text, $11::text) IS NOT NULL OR (status = ANY($2) AND status IN ('Failed', 'OutcomeUnknown')))
       -- The cursor and `before` as one bound, at which the scan begins.
       AND (created_at, id) < (least($6::timestamptz, $10::timestamptz, 'infinity'),
                               CASE WHEN $6 < coalesce($10, 'infinity') THEN $7::uuid ELSE '00000000-0000-0000-0000-000000000000' END)
       AND created_at >= coalesce($9::timestamptz, '-infinity')),
 named AS (
     SELECT id FROM export_jobs WHERE tenant_id = $1 AND delivery_key = $11
+    UNION ALL
+    SELECT job.id FROM deliveries JOIN export_jobs AS job USING (tenant_id, delivery_key) WHERE piece_value = $11
     UNION ALL
     SELECT job_id FROM final_name_uses WHERE folded_name = $12
     UNION ALL
@@ -26,6 +28,8 @@ named AS (
      ORDER BY uploads.named_at DESC LIMIT 1000)
     UNION ALL
     SELECT id FROM export_jobs WHERE id BETWEEN $13 AND $14
+    UNION ALL
+    (SELECT job_id FROM reply_fields WHERE value = $11 LIMIT 1000)
     UNION ALL
     SELECT quoted.job_id FROM destinations CROSS JOIN LATERAL (
         SELECT job_id FROM quotes WHERE destination_id = destinations.id AND quote = $11 AND kind IN ('reference', 'serial', 'stem')

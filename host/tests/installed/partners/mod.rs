@@ -1,9 +1,12 @@
 //! Partners' servers: adding a partner, logging in, outages, and doing no harm there.
 
+mod api_logins;
 mod buckets;
 mod ftps;
 mod harm;
 mod https;
+mod import_api;
+mod imports;
 mod key_changes;
 mod logins;
 mod many_destinations;

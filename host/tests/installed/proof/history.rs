@@ -128,6 +128,8 @@ pub const FTPS: &str =
     "--publishes-whole yes --one-name-space yes --may-remove-temporaries yes --keeps 1d --sole-writer mail";
 /// A partner with an API that has a status route.
 pub const HTTPS: &str = "--token-file api.secret --status-route '/imports/{key}'";
+/// The lane then adds the stages, and asks by the upload's id.
+pub const HTTPS_BY_ID: &str = "--token-file api.secret --status-route '/uploads/{key}'";
 pub const COLLECTS: &str = "--publishes-whole yes --one-name-space yes --may-remove-temporaries yes --collects yes";
 
 /// Makes an installation ready for partners of the kind that the checker can read.

@@ -1,5 +1,7 @@
 //! The findings about an API. Little can be tested there, because the partner would act on a trial delivery.
 
+use waybill_rules::job::evidence_codes::NO_STATUS_ROUTE;
+
 use super::{Finding, FindingInputs, agrees, assurances, not_shown, noted};
 
 impl FindingInputs<'_> {
@@ -12,12 +14,11 @@ impl FindingInputs<'_> {
             ),
         ];
         match self.seen.map(|seen| &seen.shows) {
-            // The manifest hides the listing exactly if it has no status route.
-            _ if self.contract.is_hidden() => found.extend([
+            Some(shows) if shows.seen == NO_STATUS_ROUTE.text => found.extend([
                 not_shown("credentials", "without a status route, the API first sees them with a delivery"),
                 Finding {
                     next: Some(
-                        "ask the partner for a route that finds a delivery by its key, and add [api.status]".to_owned(),
+                        "ask the partner for a route that finds a delivery by its key or their id, and add [api.status]".to_owned(),
                     ),
                     ..noted("status", "there is no status route, so each lost reply needs a person")
                 },

@@ -1,0 +1,109 @@
+//! Asks an API for the results that are due, and stores each whole one as an answer about its job.
+//!
+//! A round in which none is due sends no request. A result that cannot be had becomes an answer that needs a person.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use uuid::Uuid;
+use waybill_remote::{NoResult, ResultPages, Session, SessionCache};
+use waybill_rules::api::{ApiTerms, COMMIT};
+use waybill_spool::SpoolFile;
+use waybill_store::answers::api_results::{self, AwaitedResult};
+use waybill_store::answers::fetching;
+
+use crate::error::RoundError;
+use crate::round_session::{LONGEST_ROUND, RoundSession};
+use crate::visit::Visit;
+
+const ASK_THE_PARTNER: &str = "ask the partner which rows they have taken, and record that with `waybill answer add`";
+
+pub(crate) async fn fetch_due(visit: &Visit<'_>, terms: &ApiTerms, sessions: &SessionCache) -> Result<(), RoundError> {
+    if visit.round.was_requested {
+        api_results::await_unread(visit.pool, visit.round).await?;
+    }
+    let mut held = None;
+    let fetched = fetch_all(visit, terms, sessions, &mut held).await;
+    if let Some(held) = held {
+        held.release(visit, sessions).await;
+    }
+    fetched
+}
+
+async fn fetch_all(visit: &Visit<'_>, terms: &ApiTerms, sessions: &SessionCache, held: &mut Option<RoundSession>) -> Result<(), RoundError> {
+    let (readers, began, mut result) = (visit.readers(), Instant::now(), Ok(()));
+    let pause = Duration::from_secs(readers.iter().map(|one| one.rules.every_seconds).min().unwrap_or_default());
+    while let Some(awaited) = api_results::next_awaited(visit.pool, visit.round, &terms.results, pause).await? {
+        for route in &awaited.routes {
+            if route == COMMIT {
+                let why = format!("the reply to the commit was lost, cut or longer than 8 MiB, and may have refused rows; {ASK_THE_PARTNER}");
+                api_results::add_missing(visit.pool, awaited.job, route, &why).await?;
+                continue;
+            }
+            let open = match held.take() {
+                Some(open) => open,
+                None => RoundSession::open(visit, sessions).await?,
+            };
+            let session = &held.insert(open).session;
+            let reader = readers.iter().find(|one| one.rules.name.folder() == route).unwrap_or(visit);
+            let fetched = fetch_one(reader, terms, session, &awaited, route).await;
+            result = result.and(fetched);
+            if !session.is_usable() || session.is_asked_to_wait() {
+                return result;
+            }
+        }
+        if began.elapsed() > LONGEST_ROUND {
+            fetching::go_on_after(visit.pool, visit.round, Duration::ZERO).await?;
+            break;
+        }
+    }
+    result
+}
+
+async fn fetch_one(visit: &Visit<'_>, terms: &ApiTerms, session: &Session, awaited: &AwaitedResult, route: &str) -> Result<(), RoundError> {
+    let (job, is_in_time) = (awaited.job, awaited.waited_seconds < visit.rules.period_seconds);
+    let why = match download(visit, terms, session, awaited, route).await? {
+        Ok((content, pages)) => {
+            let upload = Uuid::new_v4();
+            visit.uploads.store(visit.pool, upload, &content).await?;
+            return Ok(api_results::add(visit.pool, job, route, upload, &pages).await?);
+        }
+        Err(NoResult::NotReady) if is_in_time => return Ok(()),
+        Err(NoResult::Interrupted(why)) if is_in_time => return Err(RoundError::ApiResult { job, why }),
+        Err(NoResult::NotReady) => "the result was not ready within `period_seconds`".to_owned(),
+        Err(NoResult::Interrupted(why) | NoResult::Unusable(why)) => why,
+    };
+    tracing::warn!(%job, route, why, "the API's result needs a person");
+    let why = format!("{why}; try again with `waybill answer fetch`, or {ASK_THE_PARTNER}");
+    Ok(api_results::add_missing(visit.pool, job, route, &why).await?)
+}
+
+/// Returns all pages in one file, and the length of each.
+async fn download(
+    visit: &Visit<'_>,
+    terms: &ApiTerms,
+    session: &Session,
+    awaited: &AwaitedResult,
+    route: &str,
+) -> Result<Result<(SpoolFile, Vec<i64>), NoResult>, RoundError> {
+    // At another server, the same id stands for another import.
+    if let Some(server) = awaited.server.as_ref().filter(|server| !visit.served.destination.sees(server)) {
+        return Ok(Err(NoResult::Unusable(format!("the file went to {server}, and the destination lies elsewhere now"))));
+    }
+    let mut pages = match ResultPages::open(session, terms, route, awaited.values.clone()).await {
+        Ok(pages) => pages,
+        Err(none) => return Ok(Err(none)),
+    };
+    let (mut draft, mut lengths) = (visit.spool.create(u64::MAX)?, Vec::new());
+    while draft.bytes() <= visit.rules.most_bytes {
+        match pages.next_page().await {
+            Ok(Some(page)) => {
+                draft.write(&page).await?;
+                lengths.push((page.len() as u64).cast_signed());
+            }
+            Ok(None) => return Ok(Ok((draft.finish().await?, lengths))),
+            Err(none) => return Ok(Err(none)),
+        }
+    }
+    Ok(Err(NoResult::Unusable("the result is larger than `most_mib` under [answers] allows".to_owned())))
+}

@@ -1,0 +1,62 @@
+//! Has the reader read an API's result page by page, as one answer.
+
+use tokio::sync::mpsc::{self, Sender};
+use waybill_plugin::{AnswerError, AnswerReading};
+use waybill_rules::answers::{Finding, Subject};
+use waybill_spool::{SpoolError, SpoolFile};
+use waybill_store::answers::reading::UnreadAnswer;
+
+use crate::visit::Visit;
+
+const BLOCK_BYTES: usize = 1 << 20;
+
+/// A file from a folder has no pages, and is read as it is.
+pub(crate) async fn read(visit: &Visit<'_>, answer: &UnreadAnswer, file: SpoolFile, findings: Sender<Vec<Finding>>) -> Result<AnswerReading, AnswerError> {
+    let served = visit.served;
+    let read = |file, findings| served.bundle.read_answer(visit.reader, &served.destination, &answer.name, file, visit.spool, findings);
+    let (mut offset, mut first_counts, mut last) = (0, Vec::new(), None);
+    for (length, number) in answer.page_bytes.iter().zip(1..) {
+        let end = offset + length.unsigned_abs();
+        let page = cut(visit, &file, offset, end).await.map_err(|error| AnswerError::Host(error.to_string()))?;
+        offset = end;
+        let (sender, receiver) = mpsc::channel(2);
+        let (reading, ()) = tokio::join!(read(page, sender), pass_on(receiver, &findings, &mut first_counts, number == 1));
+        let why = match reading {
+            Ok(reading) if reading.is_answer && (answer.page_bytes.len() == 1 || reading.other_kinds.is_empty()) => {
+                last = Some(reading);
+                continue;
+            }
+            Ok(_) => "the reader does not take it for an answer; correct [answers.options] in partner.toml".to_owned(),
+            Err(AnswerError::Unreadable(why)) => why,
+            Err(error) => return Err(error),
+        };
+        return Err(AnswerError::Unreadable(if answer.page_bytes.len() > 1 { format!("page {number}: {why}") } else { why }));
+    }
+    match last {
+        Some(reading) => Ok(reading),
+        None => read(file, findings).await,
+    }
+}
+
+/// The counts of a whole import stand on each of its pages, and must not be added up.
+async fn pass_on(mut from: mpsc::Receiver<Vec<Finding>>, to: &Sender<Vec<Finding>>, first_counts: &mut Vec<Finding>, is_first: bool) {
+    while let Some(mut findings) = from.recv().await {
+        if is_first {
+            first_counts.extend(findings.iter().filter(|one| matches!(one.subject, Subject::Count(_))).cloned());
+        } else {
+            findings.retain(|one| !first_counts.contains(one));
+        }
+        if !findings.is_empty() && to.send(findings).await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn cut(visit: &Visit<'_>, file: &SpoolFile, start: u64, end: u64) -> Result<SpoolFile, SpoolError> {
+    let mut draft = visit.spool.create(u64::MAX)?;
+    for offset in (start..end).step_by(BLOCK_BYTES) {
+        let length = usize::try_from(end - offset).unwrap_or(BLOCK_BYTES).min(BLOCK_BYTES);
+        draft.write(&file.read_at(offset, length).await?).await?;
+    }
+    draft.finish().await
+}

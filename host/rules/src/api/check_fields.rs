@@ -1,0 +1,107 @@
+//! Checks that each value which a route needs is known when that route is asked, and that a result says when it is ready.
+
+use super::route::{PartnerRoute, header_of, is_name};
+use super::{ApiTerms, COMMIT, OF_A_PAGE, OF_THE_ATTEMPT, OF_THE_DELIVERY};
+
+/// The keys that lead from `[api]` to a fault, and what to do.
+type Fault<'a> = (Vec<&'a str>, String);
+
+fn fault<'a>(route: &[&'a str], key: &'a str, what: impl Into<String>) -> Result<(), Fault<'a>> {
+    Err(([route, &[key]].concat(), what.into()))
+}
+
+impl ApiTerms {
+    /// `is_by_settings` says that the plugin is the built-in one, which has no arguments and asks no route by itself.
+    pub fn check_fields(&self, is_by_settings: bool) -> Result<(), (Vec<&str>, String)> {
+        let mut stages: Vec<_> = self.stage.iter().collect();
+        stages.sort_by_key(|(name, _)| self.steps.iter().position(|step| step == *name));
+        let mut writes: Vec<_> = stages.into_iter().map(|(name, route)| (vec!["stage", name.as_str()], route)).collect();
+        writes.push((vec![COMMIT], &self.commit));
+        let mut known = [&OF_THE_DELIVERY[..], &OF_THE_ATTEMPT[..]].concat();
+        for (path, route) in &writes {
+            if is_by_settings {
+                check_known(path, route, &known)?;
+            }
+            add_kept(path, route, &mut known)?;
+        }
+        if is_by_settings && writes.iter().filter(|(_, route)| route.body.is_none()).count() != 1 {
+            let what = "exactly one request carries the file; leave `body` out there, and set it in each other stage and in the commit, with `body = \"\"` for none";
+            return fault(&[COMMIT], "request", what);
+        }
+        known.extend(self.commit.placeholders());
+        known.retain(|name| !OF_THE_ATTEMPT.contains(name) && !self.is_address(name));
+        known.sort_unstable();
+        known.dedup();
+        self.status.iter().try_for_each(|route| check_known(&["status"], route, &known))?;
+        for result in self.results.iter().filter(|result| *result != COMMIT) {
+            self.check_result(result, known.clone())?;
+        }
+        for (name, route) in &self.look {
+            let is_asked = self.results.iter().flat_map(|result| self.way_to(result)).any(|(one, _)| one == name);
+            if !is_asked && (is_by_settings || route.result_key().is_some() || !route.keep.is_empty()) {
+                let what = format!("no result comes by this route; add [[answers]] with `route = {name:?}`, or remove it");
+                return fault(&["look", name], "request", what);
+            }
+        }
+        Ok(())
+    }
+
+    fn check_result<'a>(&'a self, result: &'a str, mut known: Vec<&'a str>) -> Result<(), Fault<'a>> {
+        let way = self.way_to(result);
+        for (place, &(name, route)) in way.iter().enumerate() {
+            let path = ["look", name.as_str()];
+            if place == 0 && route.after.is_some() {
+                return fault(&path, "after", "`after` must name another route under [api.look], and must not lead in a circle");
+            } else if route.method() != "GET" {
+                return fault(&path, "request", "the reply to HEAD has no result; use GET");
+            }
+            let of_page: &[&str] = if name == result { &OF_A_PAGE } else { &[] };
+            check_known(&path, route, &[&known[..], of_page].concat())?;
+            if route.placeholders().all(|one| OF_A_PAGE.contains(&one)) {
+                return fault(&path, "request", "this route must name the delivery; add a field from `keep`, {key} or {name}");
+            }
+            check_pages(&path, route)?;
+            add_kept(&path, route, &mut known)?;
+        }
+        if way.iter().all(|(_, route)| route.ready_values.is_empty() && route.waiting.is_empty()) {
+            let what = "nothing says when this result is complete, so an early one could hide refused rows; set `field`, `ready_values` and `waiting_values`, or list the statuses of an unfinished one in `waiting`";
+            return fault(&["look", result], "request", what);
+        }
+        Ok(())
+    }
+}
+
+fn check_known<'a>(path: &[&'a str], route: &PartnerRoute, known: &[&str]) -> Result<(), Fault<'a>> {
+    let Some(name) = route.placeholders().find(|name| !known.contains(name)) else { return Ok(()) };
+    let key = if route.body_parts().any(|(_, one)| one == Some(name)) { "body" } else { "request" };
+    let known = known.join("}, {");
+    fault(path, key, format!("{{{name}}} has no value here; take it from an earlier reply with `keep`, or use {{{known}}}"))
+}
+
+fn add_kept<'a>(path: &[&'a str], route: &'a PartnerRoute, known: &mut Vec<&'a str>) -> Result<(), Fault<'a>> {
+    for (name, place) in &route.keep {
+        if !is_name(name) || [&known[..], &OF_THE_ATTEMPT[..], &OF_A_PAGE[..]].concat().contains(&name.as_str()) {
+            return fault(path, "keep", format!("{name:?} cannot name this field; choose letters, digits and `_` that no other placeholder has"));
+        } else if header_of(place).unwrap_or(place).is_empty() || place.contains('[') || place.starts_with("$.") {
+            return fault(path, "keep", format!("write the place of `{name}` like \"result.0.id\" or \"header:Location\""));
+        }
+        known.push(name);
+    }
+    Ok(())
+}
+
+fn check_pages<'a>(path: &[&'a str], route: &PartnerRoute) -> Result<(), Fault<'a>> {
+    let has = |wanted: &str| route.placeholders().any(|name| name == wanted);
+    let is_counted = has("offset") || has("page");
+    let query = route.target().split_once('?').unwrap_or_default().1;
+    let what = if is_counted && route.next_page.is_some() {
+        "pages go either by `next_page`, or by {offset} or {page}; keep one way"
+    } else if has("cursor") && (route.next_page.is_none() || !query.contains("={cursor}")) {
+        "{cursor} must be a value in the query, and `next_page` must name the field that has it"
+    } else if (is_counted || route.total.is_some()) && route.items.is_none() {
+        "`items` is missing: name the list whose entries are counted"
+    } else {
+        return Ok(());
+    };
+    fault(path, "request", what)
+}

@@ -1,0 +1,104 @@
+//! The fields of an API's replies, and the results that are awaited from it. Every statement can be repeated.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+use sqlx::types::Json;
+use uuid::Uuid;
+use waybill_rules::api::{KeptFields, ReplyFields};
+
+use super::fetching::Round;
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+use crate::database::storable;
+
+/// Records the fields, or says which id among them is another job's.
+///
+/// The journal gets the fields from before the commit with the fence. Later ones need an event to get there.
+pub async fn keep_fields(pool: &Pool, job: Uuid, attempt: Uuid, worker: &str, kept: &KeptFields) -> Result<Option<String>, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::keep_reply_fields
+         WITH kept AS MATERIALIZED (SELECT keep_reply_fields($1, $2, $3) AS clash),
+         event AS (
+             INSERT INTO export_attempt_events (job_id, attempt_id, kind, observed_by, detail, recorded_at)
+             SELECT id, attempt_id, 'DeliveryEvidence', $4, jsonb_build_object('evidence', 'observation', 'api', $3::jsonb), clock_timestamp()
+             FROM export_jobs, kept WHERE id = $1 AND publish_intended_at IS NOT NULL AND clash IS NULL)
+         SELECT clash FROM kept",
+        job,
+        attempt,
+        storable::document(serde_json::json!(kept)),
+        worker
+    );
+    run!(pool, "keep_reply_fields", query.fetch_one)
+}
+
+/// The fields that are known to belong to this job alone, if its commit may have been sent.
+pub async fn ids_of(pool: &Pool, job: Uuid) -> Result<ReplyFields, StoreError> {
+    let query = sqlx::query!(
+        "-- store::reply_ids
+         SELECT name, value FROM reply_fields JOIN export_jobs AS job ON job.id = job_id
+         WHERE job_id = $1 AND id_at IS NOT NULL AND may_have_arrived(job)",
+        job
+    );
+    Ok(run!(pool, "reply_ids", query.fetch_all)?.into_iter().map(|row| (row.name, row.value)).collect())
+}
+
+/// A delivered job whose result is missing.
+#[derive(Debug, Deserialize)]
+pub struct AwaitedResult {
+    pub job: Uuid,
+    pub routes: Vec<String>,
+    pub waited_seconds: u64,
+    /// Where its file went, unless its history was purged.
+    pub server: Option<String>,
+    /// Its key, its final name and its ids.
+    pub values: ReplyFields,
+}
+
+pub async fn await_unread(pool: &Pool, round: Round) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::await_unread_results
+         SELECT FROM await_unread_results($1)",
+        round.destination
+    );
+    run!(pool, "await_unread_results", query.execute).map(drop)
+}
+
+/// Takes the next job that is due. It is not due again for at least `pause`.
+pub async fn next_awaited(pool: &Pool, round: Round, routes: &[String], pause: Duration) -> Result<Option<AwaitedResult>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::next_awaited_result
+           SELECT next_awaited_result($1, $2, make_interval(secs => $3)) AS "awaited: Json<AwaitedResult>""#,
+        round.destination,
+        routes,
+        pause.as_secs_f64()
+    );
+    Ok(run!(pool, "next_awaited_result", query.fetch_one)?.map(|awaited| awaited.0))
+}
+
+/// Records the stored content of a route's answer, with the length of each page.
+pub async fn add(pool: &Pool, job: Uuid, route: &str, upload: Uuid, pages: &[i64]) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::add_result
+         SELECT FROM add_result($1, $2, $3, $4, NULL)",
+        job,
+        route,
+        upload,
+        pages
+    );
+    run!(pool, "add_result", query.execute)?;
+    crate::uploads::hand_over(pool, &[upload]).await
+}
+
+/// Ends the wait with an answer that has no content, and needs a person.
+pub async fn add_missing(pool: &Pool, job: Uuid, route: &str, why: &str) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::add_missing_result
+         SELECT FROM add_result($1, $2, NULL, NULL, $3)",
+        job,
+        route,
+        storable::text(why)
+    );
+    run!(pool, "add_missing_result", query.execute).map(drop)
+}
