@@ -9,12 +9,7 @@ COMMENT ON FUNCTION is_retired IS 'True from a destination''s retirement until i
 CREATE FUNCTION awaited_answers(destination uuid, OUT files bigint, OUT until timestamptz) LANGUAGE plpgsql STABLE AS $$
 BEGIN
     SELECT count(DISTINCT job_id), max(ends_at) INTO files, until
-    FROM (SELECT sent.job_id, sent.authorized_at + period AS ends_at
-          FROM public.destinations, make_interval(secs => (rules #>> '{answers,period_seconds}')::float8) AS period, public.quotes AS sent
-          WHERE destinations.id = destination AND sent.destination_id = destination AND sent.kind = 'key'
-            AND sent.authorized_at > statement_timestamp() - period
-            AND NOT EXISTS (SELECT FROM public.job_answers
-                            WHERE job_id = sent.job_id AND result <> 'received' AND (result = 'refused' OR pending_rows = 0))
+    FROM (SELECT job AS job_id, sent_at + period AS ends_at FROM public.answer_waits(destination, NULL, statement_timestamp()) WHERE lacks_answer OR is_silent
           UNION ALL
           SELECT job_id, looks.until FROM public.looks
           WHERE ended_at IS NULL AND destination_id = destination AND purpose = 'acknowledgment' AND looks.until > statement_timestamp()) AS awaited
@@ -101,7 +96,7 @@ END $$;
 COMMENT ON FUNCTION guard_retired IS 'Refuses to queue a job for a retired destination. The files of a set that is being built are no new jobs.';
 
 CREATE TRIGGER guard_retired_insert BEFORE INSERT ON export_jobs FOR EACH ROW
-    WHEN (NEW.status = 'Queued' AND (NEW.member_of IS NULL OR NEW.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_retired();
+    WHEN (NEW.status = 'Queued' AND (coalesce(NEW.member_of, NEW.piece_of) IS NULL OR NEW.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_retired();
 
 CREATE TRIGGER guard_retired_move BEFORE UPDATE OF destination_id ON export_jobs FOR EACH ROW
     WHEN (NEW.destination_id <> OLD.destination_id) EXECUTE FUNCTION guard_retired();

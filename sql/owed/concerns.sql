@@ -52,7 +52,11 @@ SELECT 'schedule_stuck', destination_id, NULL, name, repeated_clash, NULL FROM s
 UNION ALL
 SELECT kind, destination_id, job_id, subject, why, NULL FROM long_name_waits
 UNION ALL
-SELECT kind, destination_id, job_id, subject, (SELECT problem FROM answers WHERE id = answer_id), answer_id FROM answer_troubles
+SELECT kind, destination_id, job_id, subject,
+       (SELECT coalesce(problem, 'it has ' || notices || CASE WHEN EXISTS (SELECT FROM answer_parts AS part WHERE part.answer_id = answers.id AND part.job_id IS NULL)
+                                                              THEN ', and a part that is tied to no job and may be a refusal' ELSE '' END)
+        FROM answers WHERE id = answer_id), answer_id
+FROM answer_troubles
 WHERE kind <> 'answers_not_fetched' OR NOT is_retired(destination_id) OR (awaited_answers(destination_id)).files > 0
 UNION ALL
 SELECT kind, destination, NULL, subject, why, NULL FROM row_findings() WHERE is_concern;

@@ -138,8 +138,8 @@ async fn read_file(
             {
                 return Ok((ReadingEnd::Unreadable { why }, true));
             }
-            // Where silence is normal, so is an answer that is about no delivery.
-            if is_answer && !has_findings && (named.is_some() || !visit.rules.accepts_by_silence) {
+            // Where only refusals or returns are expected, an answer that is about no delivery is normal.
+            if is_answer && !has_findings && (named.is_some() || !(visit.rules.accepts_by_silence || visit.rules.reads_returns)) {
                 recorder.record(vec![without_statements(visit)]).await?;
             }
             Ok((ReadingEnd::Read { is_answer, reader_digest, signed_by, was_encrypted }, has_findings))

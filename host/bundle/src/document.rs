@@ -147,7 +147,8 @@ impl<'t> Document<'t> {
 
 fn inside<'a, 't>(value: &'a Spanned<DeValue<'t>>, part: &str) -> Option<&'a Spanned<DeValue<'t>>> {
     match value.get_ref() {
-        DeValue::Table(table) => entry(table, part),
+        // Where a list of tables may be written as one table, that is its first entry.
+        DeValue::Table(table) => entry(table, part).or((part == "0").then_some(value)),
         DeValue::Array(array) => part.parse::<usize>().ok().and_then(|position| array.get(position)),
         _ => None,
     }

@@ -69,10 +69,11 @@ pub struct DocumentTexts {
 }
 
 impl DocumentTexts {
-    /// A fault at the line of these keys within `[answers]`, or at the nearest that exists.
-    pub fn answers_fault(&self, keys: &[&str], what: String) -> BundleFault {
+    /// A fault at the line of these keys within one reader's `[answers]`, or at the nearest that exists.
+    pub fn answers_fault(&self, reader: usize, keys: &[&str], what: String) -> BundleFault {
         let manifest = Document::parse(manifest::FILE, &self.manifest, true);
-        let located = manifest.map(|manifest| manifest.fault(&[&["answers"], keys].concat(), what));
+        let at = reader.to_string();
+        let located = manifest.map(|manifest| manifest.fault(&[&["answers", at.as_str()], keys].concat(), what));
         BundleFault::Document(located.unwrap_or_else(|fault| fault))
     }
 

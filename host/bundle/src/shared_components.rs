@@ -22,7 +22,7 @@ pub fn shared_component_files(manifest: &str) -> Vec<String> {
     let Some(Ok(manifest)) = manifest.contains("components").then(|| crate::Manifest::parse(manifest)) else {
         return Vec::new();
     };
-    let reader = manifest.answers().map(|answers| &answers.reader);
+    let reader = manifest.answers().iter().map(|answers| &answers.reader);
     let all = [&manifest.builder, &manifest.destination].into_iter().chain(manifest.member_builders()).chain(reader);
     all.filter(|one| one.is_shared()).flat_map(|one| [one.file.clone(), PINS.to_owned()]).collect()
 }

@@ -4,10 +4,10 @@ use std::collections::HashMap;
 
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
-use waybill_store::answers::summaries::{self, FileStanding, Standing};
+use waybill_store::answers::summaries::{self, FileStanding, Silence, SilenceState, Standing};
 use waybill_store::{Pool, StoreError};
 
-use crate::words::{at, counted, grouped};
+use crate::words::{at, bounded, counted, grouped};
 
 /// Why the refused rows of a file from before a restore are not released together, and what to do instead.
 pub(crate) const AFTER_A_LOSS: &str = "The database has lost commits since this file left, so its refused rows may have left again \
@@ -96,13 +96,60 @@ fn add(one: Standing, other: Standing) -> Standing {
         needs_person: one.needs_person || other.needs_person,
         answer,
         answered_at,
+        added_by: one.added_by.or(other.added_by),
         awaited_until: one.awaited_until.max(other.awaited_until),
         period_seconds: one.period_seconds.max(other.period_seconds),
         is_overdue: one.is_overdue || other.is_overdue,
+        silence: one.silence.zip(other.silence).map(|(first, second)| first.max(second)),
+        notices: one.notices + other.notices,
+        answer_with_notices: one.answer_with_notices.or(other.answer_with_notices),
     }
 }
 
 fn summary(standing: &Standing) -> String {
+    let words = summary_with_silence(standing).unwrap_or_else(|| summary_of_answers(standing));
+    if standing.notices == 0 { words } else { format!("{words}, with {}", counted(standing.notices, "notice")) }
+}
+
+/// True if the answers leave no row to silence.
+fn is_decided(standing: &Standing) -> bool {
+    let decided = standing.accepted_rows.unwrap_or_default() + standing.refused_rows;
+    standing.result == Some(AnswerResult::Accepted)
+        || (standing.result.is_some() && standing.rows.is_some_and(|rows| rows > 0 && decided >= rows))
+}
+
+fn summary_with_silence(standing: &Standing) -> Option<String> {
+    let state = standing.silence.filter(|_| !is_decided(standing))?.state;
+    let refused = match standing.rows {
+        Some(rows) => format!("{} of {} refused", grouped(standing.refused_rows), grouped(rows)),
+        None => format!("{} refused", counted(standing.refused_rows, "row")),
+    };
+    Some(match (standing.refused_rows, state == SilenceState::Accepted) {
+        (0, true) => "accepted by silence".to_owned(),
+        (0, false) => "no refusal seen so far".to_owned(),
+        (_, true) => format!("{refused}, and the rest accepted by silence"),
+        (_, false) => format!("{refused} so far"),
+    })
+}
+
+/// What silence means for `subject`, which is a file, a row, or the rest of a file.
+pub(crate) fn silence_in_words(Silence { state, until }: Silence, subject: &str) -> String {
+    let until = at(until.0);
+    match state {
+        SilenceState::Accepted => {
+            format!("No refusal of {subject} came by {until}, and it is agreed that silence means acceptance.")
+        }
+        SilenceState::Open => format!("The partner can refuse {subject} until {until}."),
+        SilenceState::Unconfirmed => format!(
+            "The time to refuse {subject} ended at {until}. Silence counts as acceptance once all answers are fetched, and none is unreadable or untied."
+        ),
+        SilenceState::Lost => {
+            format!("Silence does not count for {subject}, because a restore or a failover may have lost a refusal.")
+        }
+    }
+}
+
+fn summary_of_answers(standing: &Standing) -> String {
     let accepted = standing.accepted_rows.filter(|accepted| *accepted > 0).zip(standing.rows);
     let counts = accepted.map(|(accepted, rows)| format!("{} of {} accepted", grouped(accepted), grouped(rows)));
     match (standing.result, counts) {
@@ -128,6 +175,7 @@ pub const fn result_in_words(result: AnswerResult) -> &'static str {
 /// The standing in whole sentences. They quote nothing from the partner's file.
 pub fn sentences(standing: &Standing) -> String {
     let first = match (standing.result, standing.awaited_until) {
+        _ if standing.silence.is_some() && !is_decided(standing) => format!("The result: {}.", standing.summary),
         (Some(_), _) => format!("The partner's answer: {}.", standing.summary),
         (None, Some(until)) if standing.is_overdue => format!("The partner did not answer by {}.", at(until.0)),
         (None, Some(until)) => format!("The partner has until {} to answer.", at(until.0)),
@@ -145,8 +193,17 @@ pub(crate) const fn has_accepted(standing: &Standing) -> &'static str {
     if standing.shows_no_acceptance { "may have accepted" } else { "has accepted" }
 }
 
-/// What must be read with the summary of a file that was answered.
+/// What must be read with the summary.
 pub(crate) fn remarks(standing: &Standing) -> Vec<String> {
+    let mut remarks = remarks_on_answers(standing);
+    let has_rest = standing.refused_rows == 0 || standing.rows != Some(standing.refused_rows);
+    let silence = standing.silence.filter(|one| (has_rest && one.state == SilenceState::Open) || !is_decided(standing));
+    remarks.extend(silence.map(|one| silence_in_words(one, if standing.refused_rows == 0 { "it" } else { "the rest" })));
+    remarks.extend(standing.answer_with_notices.map(|_| "A notice of theirs needs a person.".to_owned()));
+    remarks
+}
+
+fn remarks_on_answers(standing: &Standing) -> Vec<String> {
     let mut remarks = Vec::new();
     match (standing.result, standing.refused_rows, standing.released_rows) {
         (None, ..) => return remarks,
@@ -174,6 +231,9 @@ pub(crate) fn remarks(standing: &Standing) -> Vec<String> {
         let groups = counted(standing.refused_groups, "group");
         remarks.push(format!("The partner refused {groups} of rows, without naming those rows."));
     }
+    if let Some(person) = &standing.added_by {
+        remarks.push(format!("This rests on the word of {}, who added an answer by hand.", bounded(person, 200)));
+    }
     if standing.counts_disagree {
         remarks.push("They count more or fewer rows than the file had, or more refusals than they name, so the rows that they do not name stay open.".to_owned());
     }
@@ -182,11 +242,18 @@ pub(crate) fn remarks(standing: &Standing) -> Vec<String> {
             .push("Their answers disagree: they have both refused and accepted the file, or a row in it.".to_owned());
     }
     remarks.extend(standing.awaited_until.map(|until| {
-        if standing.is_overdue {
+        if is_decided(standing) {
+            format!("Another answer of theirs {} due by {}.", if standing.is_overdue { "was" } else { "is" }, at(until.0))
+        } else if standing.is_overdue {
             format!("They had not decided on all of it by {}.", at(until.0))
         } else {
             format!("They have until {} to decide on all of it.", at(until.0))
         }
     }));
     remarks
+}
+
+pub(crate) fn advice_on_notices(standing: &Standing) -> Option<String> {
+    let answer = standing.answer_with_notices?;
+    Some(format!("Read the notice in the answer {answer}, act on it, and dismiss that answer. Send nothing again."))
 }

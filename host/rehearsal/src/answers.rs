@@ -1,4 +1,4 @@
-//! Runs a bundle's reader alone on the samples in `tests/answers/`.
+//! Runs a bundle's readers alone on the samples in `tests/answers/`.
 //!
 //! Each file there is an answer. What the reader finds in `NAME` is compared with `NAME.findings` beside it. The sample is
 //! then read again, empty and cut off at several places, where the reader must neither crash nor find anything new.
@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use waybill_bundle::AnswerTerms;
 use waybill_plugin::{AnswerError, Bundle, CallError, CallMeasurement, Meter};
-use waybill_rules::answers::{AnswerResult, Finding, Subject};
+use waybill_rules::answers::{AnswerPattern, AnswerResult, Finding, ReaderChoice, Subject, readers_to_try};
 use waybill_spool::Spool;
 
 use super::report::{CaseReport, Check};
@@ -50,45 +50,95 @@ pub(super) fn samples(tests: &Path) -> Result<Vec<Sample>, RehearsalError> {
     Ok(samples)
 }
 
-/// What all samples of a bundle share.
-pub(super) struct SampleRunner<'a> {
-    pub bundle: &'a Bundle,
-    pub terms: &'a AnswerTerms,
-    pub spool: Spool,
+/// Tests a sample with the reader that a host would give it to. `None` if the bundle has no reader.
+pub(super) async fn test(
+    bundle: &Bundle,
+    spool: &Spool,
+    deliveries: &[Quotable],
+    sample: &Sample,
+    bless: bool,
+) -> Result<Option<CaseReport>, RehearsalError> {
+    let (began, readers) = (Instant::now(), bundle.manifest.answers());
+    let bytes = std::fs::read(&sample.path).map_err(|error| failed(&sample.path, error))?;
+    let (mut choice, mut last) = (ReaderChoice::default(), None);
+    let tried = readers_to_try(readers.iter().map(|one| &one.name), |name| name.matches(&sample.name_under(name)));
+    for reader in tried {
+        let Some(terms) = readers.get(reader) else { continue };
+        let (runner, mut calls) = (SampleRunner { bundle, reader, terms, spool, deliveries }, Vec::new());
+        let whole = runner.read(&sample.name_under(&terms.name), &bytes, &mut calls).await?;
+        let is_taken = match &whole {
+            Read::Findings(found) => choice.takes(terms.reader_name(), Ok(true), !found.is_empty()),
+            Read::NoAnswer => choice.takes(terms.reader_name(), Ok(false), false),
+            Read::Unreadable { why, has_findings } => choice.takes(terms.reader_name(), Err(why), *has_findings),
+            Read::Crashed(_) => true,
+        };
+        let failure = choice.why_unreadable().filter(|_| !is_taken);
+        last = Some((runner, failure.map_or(whole, |why| Read::Unreadable { why, has_findings: false }), calls));
+        if is_taken {
+            break;
+        }
+    }
+    let Some((runner, whole, calls)) = last else { return Ok(None) };
+    runner.check(sample, &bytes, whole, calls, began, bless).await.map(Some)
+}
+
+impl Sample {
+    /// The name that it would have in a reader's folder.
+    fn name_under(&self, pattern: &AnswerPattern) -> String {
+        let file_name = self.path.file_name().unwrap_or_default().to_string_lossy();
+        match pattern.folder() {
+            "" => file_name.into_owned(),
+            folder => format!("{folder}/{file_name}"),
+        }
+    }
+}
+
+/// Runs one reader of a bundle.
+struct SampleRunner<'a> {
+    bundle: &'a Bundle,
+    reader: usize,
+    terms: &'a AnswerTerms,
+    spool: &'a Spool,
     /// What a partner could quote of each file that the cases deliver.
-    pub deliveries: Vec<Quotable>,
+    deliveries: &'a [Quotable],
 }
 
 enum Read {
     Findings(Vec<Finding>),
     NoAnswer,
-    Unreadable(String),
+    Unreadable {
+        why: String,
+        has_findings: bool,
+    },
     /// The reader trapped, hung or exceeded a limit.
     Crashed(String),
 }
 
 impl SampleRunner<'_> {
-    pub async fn test(&self, sample: &Sample, bless: bool) -> Result<CaseReport, RehearsalError> {
-        let (began, mut calls, mut checks) = (Instant::now(), Vec::new(), Vec::new());
-        let bytes = std::fs::read(&sample.path).map_err(|error| failed(&sample.path, error))?;
+    /// Checks what the reader has made of the whole sample, and what it makes of shortened copies.
+    async fn check(
+        &self,
+        sample: &Sample,
+        bytes: &[u8],
+        whole: Read,
+        mut calls: Vec<CallMeasurement>,
+        began: Instant,
+        bless: bool,
+    ) -> Result<CaseReport, RehearsalError> {
+        let (name, mut checks) = (sample.name_under(&self.terms.name), Vec::new());
         let file_name = sample.path.file_name().unwrap_or_default().to_string_lossy();
-        let name = match self.terms.name.folder() {
-            "" => file_name.to_string(),
-            folder => format!("{folder}/{file_name}"),
-        };
-        let whole = self.read(&name, &bytes, &mut calls).await?;
         if let Read::Crashed(why) = &whole {
             checks.push(Check::bad("findings", why.clone()));
         } else {
             let path = sample.path.with_file_name(format!("{file_name}{GOLDEN_ENDING}"));
             checks.push(golden::compare("findings", "what was found", &path, whole.in_words().as_bytes(), bless)?);
-            checks.push(self.cut_off(&name, &bytes, &whole, &mut calls).await?);
+            checks.push(self.cut_off(&name, bytes, &whole, &mut calls).await?);
         }
         if let Read::Findings(found) = &whole
             && !self.deliveries.is_empty()
         {
             let quoted = found.iter().map(|one| one.delivery.as_deref().or(self.terms.name.quote_in(&name)));
-            checks.push(Check::good("tie", ties::in_words(&quoted.collect(), self.terms, &self.deliveries)));
+            checks.push(Check::good("tie", ties::in_words(&quoted.collect(), self.terms, self.deliveries)));
         }
         Ok(CaseReport {
             name: sample.name.clone(),
@@ -142,7 +192,7 @@ impl SampleRunner<'_> {
                         },
                     )
                 }
-                Read::NoAnswer | Read::Unreadable(_) => None,
+                Read::NoAnswer | Read::Unreadable { .. } => None,
             };
             if let Some(what) = what {
                 let next = if self.terms.reader.builtin().is_some_and(|builtin| builtin.name == "csv") {
@@ -159,12 +209,12 @@ impl SampleRunner<'_> {
 
     /// True if these findings accept the rows that they do not name, and lack a refusal of the whole file.
     fn hides_a_refusal(&self, found: &[Finding], whole: &Read) -> bool {
-        let refusals = |all: &[Finding]| all.iter().filter(|one| one.result == AnswerResult::Refused).count();
+        let refusals = |all: &[Finding]| all.iter().filter(|one| one.result == AnswerResult::Refused && one.subject != Subject::Count(0)).count();
         let accepts_the_rest = match found.iter().find(|one| one.subject == Subject::File).map(|one| one.result) {
             Some(AnswerResult::Accepted) => true,
             Some(AnswerResult::PartlyAccepted) => refusals(found) > 0,
             Some(AnswerResult::Received | AnswerResult::Refused) => false,
-            None => self.terms.accepts_unnamed_rows,
+            None => self.terms.accepts_unnamed_rows || self.terms.accepts_by_silence,
         };
         accepts_the_rest && matches!(whole, Read::Findings(all) if refusals(all) > refusals(found))
     }
@@ -178,17 +228,23 @@ impl SampleRunner<'_> {
         let (file, meter) = (draft.finish().await?, Meter::with_compute_limit(limit));
         let destination = self.bundle.sample_destination(meter.clone());
         let (sender, mut receiver) = tokio::sync::mpsc::channel::<Vec<Finding>>(1);
+        // Only these find counts and notices that no setting asks for.
+        let may_learn = self.terms.reader.builtin().is_some_and(|builtin| ["pain002", "x12"].contains(&builtin.name));
         let collecting = async {
             let mut found = Vec::new();
             while let Some(chunk) = receiver.recv().await {
                 // A bundle's golden files stay valid when a built-in reader learns to read more counts.
                 let is_count = |one: &Finding| matches!(one.subject, Subject::Count(_) | Subject::Total(_));
-                found.extend(chunk.into_iter().filter(|one| self.terms.reader.builtin().is_none() || !is_count(one)));
+                found.extend(chunk.into_iter().filter(|one| !may_learn || !is_count(one)));
+            }
+            // They also do when it learns that a word is a notice.
+            for one in found.iter_mut().filter(|_| may_learn) {
+                one.is_notice &= self.terms.notices.contains(&one.code.to_uppercase());
             }
             found
         };
         let (read, found) =
-            tokio::join!(self.bundle.read_answer(&destination, name, file, &self.spool, sender), collecting);
+            tokio::join!(self.bundle.read_answer(self.reader, &destination, name, file, self.spool, sender), collecting);
         calls.extend(meter.calls());
         let crash = meter
             .calls()
@@ -200,7 +256,7 @@ impl SampleRunner<'_> {
                 return Err(RehearsalError::File { path: name.into(), source: std::io::Error::other(why) });
             }
             (_, Some(error)) => Read::Crashed(error.with_places()),
-            (Err(AnswerError::Unreadable(why)), None) => Read::Unreadable(why),
+            (Err(AnswerError::Unreadable(why)), None) => Read::Unreadable { why, has_findings: !found.is_empty() },
             (Ok(reading), None) if reading.is_answer => Read::Findings(found),
             (Ok(_), None) => Read::NoAnswer,
         })
@@ -220,7 +276,7 @@ impl Read {
                 lines.collect()
             }
             Self::NoAnswer => "not an answer\n".to_owned(),
-            Self::Unreadable(why) | Self::Crashed(why) => format!("unreadable: {why}\n"),
+            Self::Unreadable { why, .. } | Self::Crashed(why) => format!("unreadable: {why}\n"),
         }
     }
 }
@@ -232,6 +288,8 @@ fn statement(finding: &Finding) -> String {
         Subject::Row(key) => {
             format!("row {}", key.iter().map(|word| format!("{word:?}")).collect::<Vec<_>>().join(" "))
         }
+        Subject::Line(number) => format!("line {number}"),
+        Subject::Position { row, .. } => format!("row number {row}"),
         Subject::Group(name) => format!("group {name:?}"),
         Subject::Count(rows) => format!("a count of {rows}"),
         Subject::Total(rows) => format!("a total of {rows}"),
@@ -240,5 +298,7 @@ fn statement(finding: &Finding) -> String {
     if matches!(finding.subject, Subject::Total(_)) {
         return subject + &of;
     }
-    format!("{subject}{of} is {} ({})", finding.result.code().replace('_', " "), finding.code)
+    let notice = if finding.is_notice { " with a notice" } else { "" };
+    let code = if finding.code.is_empty() { String::new() } else { format!(" ({})", finding.code) };
+    format!("{subject}{of} is {}{notice}{code}", finding.result.code().replace('_', " "))
 }

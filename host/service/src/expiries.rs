@@ -38,7 +38,7 @@ impl Expiries {
                     at: Some(Timestamp(at)),
                     unusable: None,
                 }));
-                let of_answers = destination.answer_rules().map(|rules| rules.digest.clone());
+                let of_answers = destination.answer_rules().first().map(|rules| rules.digest.clone());
                 let known = (destination.id, destination.digests.settings.clone(), of_answers);
                 if !keys.contains_key(&known) {
                     let (bundle, own) = (bundle.clone(), destination.clone());
@@ -88,9 +88,12 @@ fn key_ends(destination: &Destination) -> Vec<Expiry> {
 
 /// When the last decryption key and the last key of `signed_by` expire, or why they cannot be used. It blocks to read files.
 fn answer_key_ends(bundle: &Bundle, destination: &Destination) -> Vec<Expiry> {
-    let Some(terms) = bundle.manifest.answers() else { return Vec::new() };
-    let AnswerKeys { decryption, senders } = AnswerKeys::check(destination, terms);
-    let ends = [("decrypts", decryption), ("signs", senders)].into_iter().filter_map(|(purpose, keys)| {
+    let checked = bundle.manifest.answers().iter().map(|terms| AnswerKeys::check(destination, terms));
+    // All readers have the same decryption key.
+    let all = checked.enumerate().flat_map(|(index, AnswerKeys { decryption, senders })| {
+        [("decrypts", decryption.filter(|_| index == 0)), ("signs", senders)]
+    });
+    let ends = all.filter_map(|(purpose, keys)| {
         let (at, unusable) = match keys? {
             Ok(keys) => (Some(keys.expires?), None),
             Err(error) => (error.expired, error.expired.is_none().then_some(error.why)),

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::json;
-use waybill_api::requests::answers::{DismissAnswer, DownloadAnswer, FetchAnswers, ListAnswers, ShowAnswer, TieAnswer};
+use waybill_api::requests::answers::{DismissAnswer, DownloadAnswer, FetchAnswers, ListAnswers, ListNotices, ShowAnswer, TieAnswer};
 use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::fields::{Limit, Words};
 use waybill_operations::answers::{AnswerDetails, part_in_words, result_of_part, state_in_words};
@@ -12,8 +12,10 @@ use waybill_operations::words::{bounded, counted};
 use waybill_rules::job::status::Role;
 use waybill_store::answers::read::{AnswerState, FetchedAnswer};
 
+use super::add_answer::{self, AddAnswer};
 use super::arguments::{By, Tenant, job_name, words};
 use super::backend::{Backend, Session};
+use super::notices::NoticeList;
 use super::output::{Ended, Output};
 use super::saved_files::{self, require_free};
 use super::tenant::TenantNames;
@@ -28,7 +30,7 @@ pub(super) enum AnswerCommand {
     List {
         /// The destination's name or id [default: all].
         destination: Option<String>,
-        /// Only those that cannot be read or tied, and that nobody has dismissed.
+        /// Only those that have notices or cannot be read or tied, and that nobody has dismissed.
         #[arg(long)]
         needs_person: bool,
         /// The most answers to list, up to 500.
@@ -40,9 +42,22 @@ pub(super) enum AnswerCommand {
         #[command(flatten)]
         tenant: Tenant,
     },
-    /// Show an answer: its checksum, its reader and signer, and how each of its parts was tied.
+    /// Show an answer: its checksum, its reader and signer, its notices, and how each of its parts was tied.
     #[command(after_help = "Example:\n  waybill answer show 01a2b3c4\n\nExit code 0: shown; 3: no such answer.")]
-    Show(OneAnswer),
+    Show {
+        #[command(flatten)]
+        target: OneAnswer,
+        /// Go on after an earlier page of notices, which has named this value.
+        #[arg(long)]
+        cursor: Option<String>,
+        #[command(flatten)]
+        by: By,
+    },
+    /// Hand in an answer that came by another way, or record what one says. This is final.
+    ///
+    /// It counts like one that a host has fetched, and is shown as your word. It needs the role reconciler.
+    #[command(after_help = add_answer::HELP)]
+    Add(Box<AddAnswer>),
     /// State that an answer, or a part of it, is about this job. This is final.
     ///
     /// It then counts like one that the host has tied, so it can settle an unknown outcome. It needs the role reconciler.
@@ -65,7 +80,7 @@ Exit code 0: tied; 3: no such answer, part or job; 4: refused, with the reason."
         #[command(flatten)]
         by: By,
     },
-    /// Say that nobody needs to act on an answer that cannot be read or tied.
+    /// Say that nothing more is to be done about an answer that has notices, or cannot be read or tied.
     #[command(
         after_help = "Example:\n  waybill answer dismiss 01a2b3c4 --reason 'it answers a file of our old tool' --as ada@example.com\n\n\
 Exit code 0: it needs no person any more; 3: no such answer."
@@ -134,11 +149,8 @@ impl AnswerCommand {
                 output.answer(&page, || listed(&page.items, page.next.as_deref(), needs_person))?;
                 Ok(Ended::Done)
             }
-            Self::Show(OneAnswer { answer, tenant }) => {
-                let shown = backend.ask(&tenant, None, ShowAnswer { answer }).await?;
-                output.answer(&shown, || in_words(&shown, tenant.typed.as_deref()))?;
-                Ok(Ended::Done)
-            }
+            Self::Show { target, cursor, by } => Box::pin(show(backend, target, cursor, &by, output)).await,
+            Self::Add(add) => Box::pin(add.run(backend, output)).await,
             Self::Tie { target: OneAnswer { answer, tenant }, job, part, reason, by } => {
                 let request = TieAnswer { answer, job, part, reason: Words(reason) };
                 output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
@@ -176,6 +188,30 @@ impl AnswerCommand {
             }
         }
     }
+}
+
+#[derive(serde::Serialize)]
+struct ShownAnswer {
+    #[serde(flatten)]
+    details: AnswerDetails,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    notice_list: Option<NoticeList>,
+}
+
+async fn show(
+    backend: &Backend,
+    OneAnswer { answer, tenant }: OneAnswer,
+    cursor: Option<String>,
+    by: &By,
+    output: Output,
+) -> anyhow::Result<Ended> {
+    let mut shown = ShownAnswer { details: backend.ask(&tenant, None, ShowAnswer { answer }).await?, notice_list: None };
+    if shown.details.answer.notices.is_some() {
+        let request = ListNotices { answer: shown.details.answer.answer.to_string(), part: None, limit: Limit(500), cursor };
+        shown.notice_list = Some(NoticeList::read(backend, &tenant, by, request).await?);
+    }
+    output.answer(&shown, || in_words(&shown.details, shown.notice_list.as_ref(), tenant.typed.as_deref()))?;
+    Ok(Ended::Done)
 }
 
 async fn fetch_and_list(session: &Session, destination: &str, output: Output) -> anyhow::Result<Ended> {
@@ -226,12 +262,13 @@ fn listed(answers: &[FetchedAnswer], next: Option<&str>, needs_person: bool) -> 
     answers.iter().map(entry).chain(more).collect::<Vec<_>>().join("\n")
 }
 
-fn in_words(AnswerDetails { answer, sentence, parts }: &AnswerDetails, tenant: Option<&str>) -> String {
+fn in_words(AnswerDetails { answer, sentence, parts }: &AnswerDetails, notices: Option<&NoticeList>, tenant: Option<&str>) -> String {
     let facts = [
         ("answer", Some(answer.answer.to_string())),
         ("name", Some(bounded(&answer.name, 400))),
         ("destination", Some(answer.destination_name.clone())),
         ("fetched", Some(answer.fetched_at.to_string())),
+        ("stands for", answer.stands_for.as_ref().map(ToString::to_string)),
         ("size", answer.bytes.map(|bytes| counted(bytes, "byte"))),
         ("SHA-256", answer.sha256.clone()),
         ("encrypted", answer.was_encrypted.then(|| "yes".to_owned())),
@@ -250,6 +287,7 @@ fn in_words(AnswerDetails { answer, sentence, parts }: &AnswerDetails, tenant: O
         lines.push(format!("\nPart {}{quoted}: {}.", part.part, result_of_part(part)));
         lines.push(format!("  {}{}", part_in_words(part), job.unwrap_or_default()));
     }
+    lines.extend(notices.map(|notices| format!("\n{}", notices.in_words())));
     if answer.needs_person {
         let tenant = tenant.map(|tenant| format!(" --tenant '{tenant}'")).unwrap_or_default();
         let (id, rest) = (answer.answer, format!("{tenant} --reason WHY --as YOU"));
@@ -257,18 +295,22 @@ fn in_words(AnswerDetails { answer, sentence, parts }: &AnswerDetails, tenant: O
             let destination = answer.destination;
             format!(
                 "\nNext: Read it yourself.\n  waybill answer download {id} --output .{tenant} --as YOU\n\
-                 If it returns or refuses rows that are to leave again, resend each of them, and then dismiss the answer.\n  \
-                 waybill row resend {destination} KEY{rest}\n\
+                 Then record what it says, or hand in a mended copy.\n  \
+                 waybill answer add --job JOB --result RESULT --for {id}{rest}\n  \
+                 waybill answer add --job JOB --refused KEY --for {id}{rest}\n  \
+                 waybill answer add {destination} --file FILE --for {id}{rest}\n\
                  If a setting or a key kept it from being read, fix that, and have it read again.\n  \
                  waybill answer fetch {destination}{tenant} --as YOU"
             )
+        } else if answer.untied_parts == 0 {
+            "\nNext: Act on its notices, for example by correcting your data. Do not send those rows again.".to_owned()
         } else {
             let part = if answer.untied_parts > 1 { " --part N" } else { "" };
             format!(
                 "\nNext: Find out which job it is about, and tie it.\n  waybill answer tie {id} --job JOB{part}{rest}"
             )
         });
-        lines.push(format!("If nobody needs to act on it:\n  waybill answer dismiss {id}{rest}"));
+        lines.push(format!("If nothing more is to be done about it:\n  waybill answer dismiss {id}{rest}"));
     }
     lines.join("\n")
 }

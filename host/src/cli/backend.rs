@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use anyhow::Context;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
-use waybill_api::requests::answers::ListRefusedRows;
+use waybill_api::requests::answers::{ListNotices, ListRefusedRows};
 use waybill_api::requests::audit::{ExportAudit, ReadAudit};
 use waybill_api::requests::destinations::ListDestinations;
 use waybill_api::requests::installation::ListTenants;
@@ -27,8 +27,9 @@ use super::names::{self, Names};
 use super::profiles::{self, Profile};
 
 /// The operations whose answers are records or rows, which are printed as they are stored.
-const RECORDS: [&str; 7] = [
+const RECORDS: [&str; 8] = [
     ListRefusedRows::ROUTE.name,
+    ListNotices::ROUTE.name,
     DownloadHistory::ROUTE.name,
     ReadAudit::ROUTE.name,
     ExportAudit::ROUTE.name,

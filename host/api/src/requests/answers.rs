@@ -8,6 +8,7 @@ use waybill_operations::words::counted;
 use waybill_operations::{OperationError, destinations};
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
+use waybill_store::answers::notices::AnswerNotice;
 use waybill_store::answers::read::{self, FetchedAnswer, RowVerdict};
 
 use super::fields::{Done, Limit, Page, Words};
@@ -73,7 +74,7 @@ impl Operation for ListRefusedRows {
 pub struct ListAnswers {
     /// The destination's name or id. By default all.
     pub destination: Option<String>,
-    /// Only those that cannot be read or tied, and that nobody has dismissed.
+    /// Only those that have notices or cannot be read or tied, and that nobody has dismissed.
     #[serde(default)]
     pub needs_person: bool,
     #[serde(default)]
@@ -111,6 +112,33 @@ impl Operation for ShowAnswer {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         answers::show(&context.pool, context.tenant, &self.answer).await
+    }
+}
+
+/// List the notices in an answer, with their keys and reasons.
+///
+/// A notice refuses nothing, but asks a person to look at a file or a row. Each request is in the audit.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ListNotices {
+    /// The answer's id, or the beginning of that.
+    pub answer: String,
+    /// Only those of the part with this number.
+    pub part: Option<u32>,
+    #[serde(default)]
+    pub limit: Limit,
+    /// The `next` of the page before.
+    pub cursor: Option<String>,
+}
+
+impl Operation for ListNotices {
+    type Answer = Page<AnswerNotice>;
+    const ROUTE: Route = Route { name: "answer.notices", path: "/answers/{answer}/notices", ..PreviewKeptFile::ROUTE };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let skip = cursor::<u32>(self.cursor)?.unwrap_or_default();
+        let found = answers::notices(&context.pool, context.tenant, &self.answer, self.part, skip, self.limit.0 + 1).await?;
+        Ok(Page::of(found, &self.limit, |_| skip.saturating_add(self.limit.0.into()).to_string()))
     }
 }
 
@@ -170,7 +198,7 @@ impl Operation for TieAnswer {
     }
 }
 
-/// Say that nobody needs to act on an answer that cannot be read or tied.
+/// Say that nothing more is to be done about an answer that has notices, or cannot be read or tied.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DismissAnswer {

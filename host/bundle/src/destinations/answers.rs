@@ -1,5 +1,7 @@
 //! Joins the manifest's `[answers]` with one destination: its queries, its serial numbers and its key for decrypting.
 
+use std::num::NonZeroUsize;
+
 use waybill_remote::SecretRef;
 use waybill_rules::answers::{AnswerRules, TieBy};
 use waybill_rules::rows::RowRules;
@@ -30,7 +32,7 @@ pub(super) fn decryption_key(
         let what = "there is a passphrase for decrypting, but no decryption_key_file or decryption_key_env";
         return Err(at.fault(&[], what));
     }
-    if key.is_some() && shared.manifest.answers().is_none() {
+    if key.is_some() && shared.manifest.answers().is_empty() {
         let name = if written.decryption_key_file.is_some() { "decryption_key_file" } else { "decryption_key_env" };
         let what = format!(
             "`{name}` is for the partner's answers, but partner.toml has no [answers]; add that table, or remove the key"
@@ -46,8 +48,29 @@ pub(super) fn rules(
     rows: &RowRules,
     has_serial: bool,
     at: &Position<'_>,
-) -> Result<Option<AnswerRules>, DocumentError> {
-    let Some(terms) = shared.manifest.answers() else { return Ok(None) };
+) -> Result<Vec<AnswerRules>, DocumentError> {
+    let each = shared.manifest.answers().iter().enumerate();
+    let mut all: Vec<_> =
+        each.map(|reader| of_reader(reader, written, shared, rows, has_serial, at)).collect::<Result<_, _>>()?;
+    // Which reader gets a file depends on all of them.
+    if all.len() > 1 {
+        let digest = canonical_digest(&all.iter().map(|one| &one.digest).collect::<Vec<_>>())
+            .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
+        for one in &mut all {
+            one.digest.clone_from(&digest);
+        }
+    }
+    Ok(all)
+}
+
+fn of_reader(
+    (index, terms): (usize, &AnswerTerms),
+    written: &WrittenDestination,
+    shared: &BundleFacts<'_>,
+    rows: &RowRules,
+    has_serial: bool,
+    at: &Position<'_>,
+) -> Result<AnswerRules, DocumentError> {
     let query = keyed_query(terms, rows).map_err(|what| at.fault(&["queries"], what))?;
     let is_asked = |way| terms.name.quotes() == Some(way) || terms.tie_by.iter().flatten().any(|one| *one == way);
     if is_asked(TieBy::Serial) && !has_serial {
@@ -59,14 +82,16 @@ pub(super) fn rules(
         return Err(at.fault(&["queries"], what));
     }
     // A built-in reader counts by its name, so that hosts of different versions agree.
-    let reader = shared.reader.filter(|_| terms.reader.builtin().is_none());
+    let reader = shared.readers.get(index).filter(|_| terms.reader.builtin().is_none());
     let key = (&written.decryption_key_file, &written.decryption_key_env);
     let passphrase = (&written.decryption_passphrase_file, &written.decryption_passphrase_env);
     // With another `row_key`, a host would not recognize the rows that an answer names.
     let row_key = query.as_ref().and_then(|name| Some((name, &rows.queries.get(name)?.row_key)));
     let digest = canonical_digest(&(terms, &terms.public_keys, reader, key, passphrase, row_key))
         .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
-    Ok(Some(AnswerRules {
+    let earlier = shared.manifest.answers().iter().take(index);
+    let twins = earlier.filter(|other| other.reader.file == terms.reader.file && other.name == terms.name);
+    Ok(AnswerRules {
         name: terms.name.clone(),
         period_seconds: terms.period_seconds,
         every_seconds: terms.every_seconds,
@@ -75,9 +100,13 @@ pub(super) fn rules(
         tie_by: terms.ways_to_tie().to_vec(),
         query,
         accepts_unnamed_rows: terms.accepts_unnamed_rows,
-        reader: terms.reader.builtin().map_or(terms.reader.file.as_str(), |builtin| builtin.name).to_owned(),
+        quotes_labels: terms.quotes_labels,
+        reads_returns: terms.reads_returns,
+        reader: terms.reader_name().to_owned(),
+        twin: NonZeroUsize::new(twins.count()),
+        accepts_by_silence: terms.accepts_by_silence,
         digest,
-    }))
+    })
 }
 
 /// The query whose `row_key` the partner quotes.

@@ -41,7 +41,7 @@ pub(super) fn parse_for(
         builder: Sha256([1; 32]),
         member_builders: BTreeMap::new(),
         destination: Sha256([2; 32]),
-        reader: None,
+        readers: Vec::new(),
         directory: Path::new("/partners/acme"),
     };
     list::parse(texts, &shared, database)
@@ -233,6 +233,7 @@ fn each_fault_is_told_with_its_line_and_fix_and_without_the_value() {
 fn an_example_that_was_copied_without_change_is_told_as_such() {
     let template = include_str!("../../../src/cli/plugin/template/destinations.example.toml")
         .replace("@ID@", "018f0000-0000-7000-8000-000000000001")
+        .replace("@ACCOUNT@", include_str!("../../../src/cli/plugin/template/account.toml"))
         .replace("@PARTNER@", "acme");
     let error = read(&template).unwrap_err();
     assert!(error.line == 13 && error.what.contains("placeholder") && error.what.contains("ssh-keyscan"), "{error}");

@@ -63,10 +63,10 @@ pub struct DestinationVersion {
     pub builders_digest: Option<String>,
     /// The names of the members, as `partner.toml` writes them.
     pub member_names: Vec<String>,
-    /// How its answers are fetched and tied, if the bundle has a reader.
-    pub answers: Option<AnswerRules>,
+    /// How its answers are fetched and tied, for each reader.
+    pub answers: Vec<AnswerRules>,
     pub decryption_key: Option<PrivateKey>,
-    /// The digest of the reader, if that is a file of the bundle.
+    /// The digests of the readers that are files of the bundle.
     pub reader_digest: Option<String>,
     pub environment: Option<Environment>,
     /// The path in the bundle of the file that has the destination.
@@ -82,8 +82,8 @@ pub struct BundleFacts<'a> {
     pub spellings: Vec<String>,
     pub builder: Sha256,
     pub destination: Sha256,
-    /// The digest of the reader of answers, if there is one.
-    pub reader: Option<Sha256>,
+    /// The digest of each reader of answers.
+    pub readers: Vec<Sha256>,
     /// The digests of the members' builders that are not the bundle's own, by their files.
     pub member_builders: BTreeMap<String, Sha256>,
     /// Relative paths of secrets and addresses start here.
@@ -91,10 +91,26 @@ pub struct BundleFacts<'a> {
 }
 
 impl BundleFacts<'_> {
+    /// Adds the readers' components and keys to a description. Returns the digests of those components that are in the bundle.
+    fn describe_readers(&self, description: &mut BTreeMap<String, String>) -> serde_json::Result<Option<String>> {
+        let mut in_bundle = Vec::new();
+        for (index, terms) in self.manifest.answers().iter().enumerate() {
+            if let Some(digest) = self.readers.get(index).filter(|_| terms.reader.builtin().is_none()) {
+                description.insert(of_reader("reader component", index), digest.to_string());
+                in_bundle.extend(terms.reader.is_in_bundle().then(|| digest.to_string()));
+            }
+            if let Some(keys) = &terms.public_keys {
+                let shown = format!("(digest {:.12})", canonical_digest(keys)?);
+                description.insert(of_reader("keys that sign answers", index), shown);
+            }
+        }
+        Ok((!in_bundle.is_empty()).then(|| in_bundle.join(" ")))
+    }
+
     /// A shared component changes without a new revision, so the version has to cover it.
     fn version_digest(&self, entry: &Value) -> serde_json::Result<String> {
         let manifest = self.manifest;
-        let reader = manifest.answers().map(|answers| &answers.reader).zip(self.reader);
+        let reader = manifest.answers().iter().map(|answers| &answers.reader).zip(self.readers.iter().copied());
         let of_members =
             manifest.member_builders().into_iter().filter_map(|one| Some((one, *self.member_builders.get(&one.file)?)));
         let all = [(&manifest.builder, self.builder), (&manifest.destination, self.destination)];
@@ -125,7 +141,9 @@ impl DestinationVersion {
         let mut partner = serde_json::to_value(manifest)?;
         if let Some(partner) = partner.as_object_mut() {
             partner.remove("sha256");
-            partner.insert("answers".to_owned(), serde_json::to_value(manifest.answers())?);
+            for (index, terms) in manifest.answers().iter().enumerate() {
+                partner.insert(of_reader("answers", index), serde_json::to_value(terms)?);
+            }
         }
         let mut values = BTreeMap::new();
         flatten("", &entry, &mut values);
@@ -141,13 +159,7 @@ impl DestinationVersion {
         ] {
             description.extend(file.builtin().is_none().then(|| (key.to_owned(), digest.to_string())));
         }
-        let is_own_reader = manifest.answers().is_some_and(|answers| answers.reader.builtin().is_none());
-        let reader_digest = shared.reader.filter(|_| is_own_reader).map(|digest| digest.to_string());
-        description.extend(reader_digest.clone().map(|digest| ("reader component".to_owned(), digest)));
-        if let Some(keys) = manifest.answers().and_then(|answers| answers.public_keys.as_ref()) {
-            description
-                .insert("keys that sign answers".to_owned(), format!("(digest {:.12})", canonical_digest(keys)?));
-        }
+        let reader_digest = shared.describe_readers(&mut description)?;
         let is_file =
             |name: &str| manifest.member_builders().iter().any(|one| one.file == name && one.builtin().is_none());
         let mut own_files: Vec<_> = shared.member_builders.iter().filter(|(name, _)| is_file(name)).collect();
@@ -189,7 +201,7 @@ impl DestinationVersion {
             parameters: from_scope(parameters),
             query_parameters,
             description,
-            reader_digest: reader_digest.filter(|_| manifest.answers().is_some_and(|one| one.reader.is_in_bundle())),
+            reader_digest,
             rows,
             serial_digits: super::counting::serial_digits(manifest, settings),
             ..Self::default()
@@ -234,6 +246,11 @@ fn required_parameters<'a>(reads: &[(&'a Query, Dialect, Option<&'a String>)]) -
     reads.iter().flat_map(|(query, dialect, _)| dialect.parameters(&query.sql)).chain(named).collect()
 }
 
+/// The first reader's keys have no number, so that they stay the same when another is added.
+fn of_reader(key: &str, index: usize) -> String {
+    if index == 0 { key.to_owned() } else { format!("{key}[{}]", index + 1) }
+}
+
 /// Turns the list of schedules into a table, because their order means nothing.
 fn by_name(schedules: &Value) -> Value {
     let named = schedules.as_array().into_iter().flatten().filter_map(|schedule| {
@@ -263,12 +280,12 @@ fn shown(key: &str, value: &Value, destination: Option<&Value>) -> serde_json::R
     let written = value.as_str().unwrap_or_default();
     let is_variable = written.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_');
     let may_be_secret = match key.split('.').collect::<Vec<_>>()[..] {
-        ["settings", ..]
+        ["settings" | "oauth_fields" | "oauth_headers", ..]
         | ["partner", "toml", "options", ..]
-        | ["partner", "toml", "answers", "options", ..]
         | ["partner", "toml", "builder", "members"]
         | ["schedule", _, "scope", ..]
         | ["queries", .., "sql" | "url"] => true,
+        ["partner", "toml", table, "options", ..] if table.starts_with("answers") => true,
         _ if key.ends_with("_env") => !is_variable,
         _ if key.ends_with("_file") => written.contains(['\n', ':']),
         _ => false,

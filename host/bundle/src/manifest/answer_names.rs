@@ -6,13 +6,16 @@ use super::patterns::could_be_answer;
 use crate::document::{Document, DocumentError};
 
 impl Manifest {
-    /// What `[answers]` says, if the bundle has a reader.
-    pub fn answers(&self) -> Option<&AnswerTerms> {
-        self.answers.as_deref()
+    /// The bundle's readers, in the order in which they try a file.
+    pub fn answers(&self) -> &[AnswerTerms] {
+        &self.answers
     }
 
     pub(super) fn check_answer_names(&self, document: &Document<'_>) -> Result<(), DocumentError> {
-        let Some(answers) = self.answers() else { return Ok(()) };
+        self.answers.iter().enumerate().filter(|(_, answers)| answers.route.is_none()).try_for_each(|(at, answers)| self.check_answer_name(at, answers, document))
+    }
+
+    fn check_answer_name(&self, at: usize, answers: &AnswerTerms, document: &Document<'_>) -> Result<(), DocumentError> {
         let final_name = &self.names.final_name;
         let auxiliary = self.contract.auxiliary.iter().map(|file| ("auxiliary", &file.name));
         let mut ours = [("final", final_name), ("temporary", &self.names.temporary)].into_iter().chain(auxiliary);
@@ -23,6 +26,6 @@ impl Manifest {
             "the answers' name {} also matches our {kind} name {name}, so the host would take its own file for the partner's answer; add the folder, beginning or ending that only answers have",
             answers.name.as_str()
         );
-        Err(document.fault(&["answers", "name"], what))
+        Err(document.fault(&["answers", &at.to_string(), "name"], what))
     }
 }

@@ -11,6 +11,7 @@ pub(crate) mod member_names;
 pub(crate) mod option_files;
 mod patterns;
 pub(crate) mod pins;
+mod readers;
 
 use std::collections::BTreeMap;
 
@@ -24,7 +25,7 @@ use waybill_rules::job::names::{NamePattern, Parts};
 use waybill_rules::job::portable_name;
 
 use crate::document::{Document, DocumentError};
-use crate::manifest::component_file::answers::{AnswerTerms, WrittenAnswers};
+use crate::manifest::component_file::answers::AnswerTerms;
 use crate::manifest::component_file::member::{self, WrittenMember};
 use crate::manifest::component_file::{ComponentFile, WrittenBuilder, WrittenComponent};
 use crate::manifest::limits::{Limits, RANGES};
@@ -58,7 +59,7 @@ pub struct Manifest {
     #[serde(skip)]
     members: Vec<member::Member>,
     #[serde(skip)]
-    answers: Option<Box<AnswerTerms>>,
+    answers: Vec<AnswerTerms>,
     #[serde(skip)]
     api: Option<Box<ApiTerms>>,
 }
@@ -118,13 +119,13 @@ struct Written {
     _files: BTreeMap<String, String>,
     #[serde(default)]
     member: Vec<WrittenMember>,
-    answers: Option<WrittenAnswers>,
+    #[serde(default)]
+    answers: readers::WrittenReaders,
     api: Option<ApiTerms>,
 }
 
 /// The tables that may occur only once, each with a hint for the message if it is repeated.
-const ONE_TABLE: [(&[&str], &str); 11] = [
-    (&["answers"], ""),
+const ONE_TABLE: [(&[&str], &str); 10] = [
     (&["api"], ""),
     (&["api", "commit"], "; only one request of a delivery is irreversible"),
     (&["api", "status"], ""),
@@ -169,7 +170,7 @@ impl Manifest {
             builder = first.builder.clone();
         }
         let destination = written.destination.check(World::Destination, &["destination"], &document)?;
-        let answers = written.answers.map(|answers| answers.check(&document)).transpose()?.map(Box::new);
+        let answers = written.answers.check(&document)?;
         let mut manifest = Self {
             partner: written.partner,
             revision: written.revision,
@@ -188,8 +189,9 @@ impl Manifest {
         };
         manifest.check_identity(&document)?;
         manifest.check_limits(&document)?;
+        manifest.join_routes(&document)?;
         manifest.check_api(&document)?;
-        manifest.contract.listing_hidden |= manifest.api().is_some_and(|api| api.status.is_none());
+        manifest.contract.listing_hidden |= manifest.api().is_some_and(|api| api.status.is_none() || api.asks_by_id());
         manifest.check_final(&document)?;
         if manifest.members().is_empty() {
             manifest.check_against_final(&document)?;

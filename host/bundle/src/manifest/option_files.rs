@@ -38,14 +38,13 @@ pub fn parse_with_files(directory: &Path, text: &str) -> Result<(Manifest, Vec<S
             }
         }
     }
-    if let Some(answers) = &mut manifest.answers
-        && let Some(file) = &answers.signed_by
-    {
+    for (index, answers) in manifest.answers.iter_mut().enumerate() {
+        let Some(file) = &answers.signed_by else { continue };
         match read(directory, file) {
             Ok(keys) => contents.extend(["\0", answers.public_keys.insert(keys)]),
             Err(why) => {
                 return Err(
-                    Document::parse(FILE, text, true)?.fault(&["answers", "signed_by"], format!("{file} {why}"))
+                    Document::parse(FILE, text, true)?.fault(&["answers", &index.to_string(), "signed_by"], format!("{file} {why}"))
                 );
             }
         }
@@ -58,7 +57,8 @@ pub fn parse_with_files(directory: &Path, text: &str) -> Result<(Manifest, Vec<S
 /// The files that a host may read for this manifest. A manifest that cannot be read has none.
 pub fn option_file_names(text: &str) -> Vec<String> {
     let all = text.parse::<toml::Table>().unwrap_or_default();
-    let signed_by = all.get("answers").and_then(|answers| answers.get("signed_by")?.as_str()).map(str::to_owned);
+    let readers = all.get("answers").map(|one| one.as_array().map_or(std::slice::from_ref(one), Vec::as_slice));
+    let signed_by = readers.into_iter().flatten().filter_map(|answers| answers.get("signed_by")?.as_str()).map(str::to_owned);
     named(text).into_iter().map(|one| one.file).chain(signed_by).filter(|name| is_allowed(name)).collect()
 }
 

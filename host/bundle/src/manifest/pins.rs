@@ -7,9 +7,11 @@ use waybill_rules::job::facts::Sha256;
 use crate::document::{Document, DocumentError};
 use crate::manifest;
 use crate::part::Part;
+use crate::world::World;
 
 /// Replaces the pinned digests in a manifest's text and changes nothing else. Each component is given by its table's
-/// name. One that is not pinned stays unpinned. The builder's digest also goes to each member that pins `builder.wasm`.
+/// name. One that is not pinned stays unpinned. The builder's digest also goes to each member that pins `builder.wasm`,
+/// and the reader's to each `[[answers]]` that pins `answers.wasm`.
 pub fn repinned(text: &str, components: &[(&str, Sha256)]) -> Result<String, DocumentError> {
     let document = Document::parse(manifest::FILE, text, true)?;
     let mut pins: Vec<_> =
@@ -23,8 +25,15 @@ pub fn repinned(text: &str, components: &[(&str, Sha256)]) -> Result<String, Doc
             with_that_file.filter_map(|at| Some((document.span(&["member", &at, "builder", "sha256"])?, *sha256))),
         );
     }
+    for (_, sha256) in components.iter().filter(|(table, _)| *table == World::Answers.name()) {
+        let readers = (0..usize::MAX).map(|index| index.to_string()).take_while(|at| document.has(&["answers", at]));
+        let with_that_file = readers
+            .filter(|at| document.text_at(&["answers", at, "file"]).is_none_or(|file| file == World::Answers.component()));
+        pins.extend(with_that_file.filter_map(|at| Some((document.span(&["answers", &at, "sha256"])?, *sha256))));
+    }
     // Replacing from the end keeps the earlier spans valid.
     pins.sort_by_key(|(span, _)| Reverse(span.start));
+    pins.dedup();
     let mut text = text.to_owned();
     for (span, sha256) in pins {
         text.replace_range(span, &format!("'{sha256}'"));
@@ -46,6 +55,10 @@ mod tests {
         assert_eq!(repinned(text, &both).unwrap(), expected);
         assert_eq!(repinned(text, &[]).unwrap(), text);
         assert_eq!(repinned("[builder]\nfile = 'b.wasm'\n", &both).unwrap(), "[builder]\nfile = 'b.wasm'\n");
+        let several = "[[answers]]\nfile = 'other.wasm'\nsha256 = 'kept'\n[[answers]]\nsha256 = 'old'";
+        for text in ["[answers]\nsha256 = 'old'", several] {
+            assert_eq!(repinned(text, &[("answers", builder)]).unwrap(), text.replace("old", &builder.to_string()));
+        }
         assert!(repinned("[builder", &both).is_err());
     }
 }

@@ -5,15 +5,17 @@
 use maud::{Markup, html};
 use serde_json::json;
 use waybill_api::requests::answers::{
-    DismissAnswer, DownloadAnswer, FetchAnswers, ListAnswers, ListAnswersOfJob, ListRefusedRows, ShowAnswer, TieAnswer,
+    DismissAnswer, DownloadAnswer, FetchAnswers, ListAnswers, ListAnswersOfJob, ListNotices, ListRefusedRows, ShowAnswer, TieAnswer,
 };
 use waybill_api::requests::fields::Limit;
-use waybill_operations::answers::{AnswerDetails, part_in_words, result_of_part, state_in_words, verdict_in_words};
+use waybill_operations::answers::{AnswerDetails, notice_in_words, part_in_words, result_of_part, state_in_words, verdict_in_words};
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::words::counted;
+use waybill_store::answers::notices::AnswerNotice;
 use waybill_store::answers::read::{AnswerPart, AnswerState, FetchedAnswer, RowVerdict};
 
+use super::answer_forms;
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
 use crate::widgets::card;
@@ -96,7 +98,12 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
             section.card.verdict.(if answer.needs_person { "warn" } else { "idle" }) aria-label="How it stands" {
                 p.headline { (prose(visit, &sentence)) }
                 div.buttons {
-                    @if answer.state == AnswerState::Unreadable { (fetch("Read it again", answer.destination).button(visit)) }
+                    @if answer.state == AnswerState::Unreadable {
+                        (fetch("Read it again", answer.destination).button(visit))
+                        (answer_forms::hand_in(answer.destination, Some(answer.answer)).button(visit))
+                        (answer_forms::record_in_place_of(answer.answer).button(visit))
+                    }
+                    @if answer.notices.is_some() { (notices_button(visit, answer.answer)) }
                     @if answer.needs_person { (dismiss.button(visit)) }
                     @if answer.is_kept && visit.may::<DownloadAnswer>() {
                         a.button href=(visit.link(&format!("/v1/answers/{}/download", answer.answer), &[])) { "Download" }
@@ -132,6 +139,7 @@ pub(super) async fn of_destination(visit: &Visit<'_>, profile: &DestinationProfi
         (table(visit, &latest).markup("No answer was fetched."))
         div.buttons {
             (fetch("Fetch now", id).button(visit))
+            (answer_forms::hand_in(id, None).button(visit))
             @if !latest.is_empty() { a href=(visit.link("/answers", &[("destination", &id.to_string())])) { "All its answers" } }
         }
     };
@@ -156,6 +164,7 @@ pub(super) async fn of_job(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup
         section #answers.card {
             h2 { "Answers: " (standing.summary) }
             (Table::new(["Fetched", "File", "Says", "How"], answered.answers.iter().map(row)).markup(""))
+            @if let Some(answer) = standing.answer_with_notices { div.buttons { (notices_button(visit, answer)) } }
             @if standing.has_rows_to_list {
                 div.buttons {
                     @if visit.may::<ListRefusedRows>() {
@@ -188,4 +197,35 @@ pub(super) async fn refused_rows(visit: &Visit<'_>, typed: &str) -> Result<Page>
         (pager(visit, page.next.as_deref()))
     };
     Ok(Page::new("Rows that were not accepted", body).with(table))
+}
+
+fn notices_button(visit: &Visit<'_>, answer: uuid::Uuid) -> Markup {
+    html! {
+        @if visit.may::<ListNotices>() {
+            a.button href=(visit.link(&format!("/answers/{answer}/notices"), &[])) { "Show the notices" }
+        } @else { small { "Seeing the notices needs the role downloader." } }
+    }
+}
+
+pub(super) async fn notices(visit: &Visit<'_>, typed: &str) -> Result<Page> {
+    let read = |limit, cursor| visit.ask(ListNotices { answer: typed.to_owned(), part: None, limit, cursor });
+    let page = pages(visit, read).await?;
+    let row = |one: &AnswerNotice| {
+        let (subject, says) = notice_in_words(one);
+        let job = one.job.zip(one.delivery_key.as_ref());
+        [
+            Cell::name(&subject),
+            Cell::text(&says),
+            Cell::text(one.reason.as_deref().unwrap_or_default()),
+            job.map_or_else(|| Cell::text("not tied"), |(job, key)| Cell::link(key, &visit.job_link(job))),
+        ]
+    };
+    let table = Table::new(["Row", "Result", "Reason", "Job"], page.items.iter().map(row));
+    let body = html! {
+        div.heading { h1 { "Notices" } a.button href=(link(visit, typed)) { "Open the answer" } }
+        p { "A notice refuses nothing, so do not send these rows again. Dismiss the answer once you have acted on them." }
+        section.card { (table.markup("The answer has no notices.")) }
+        (pager(visit, page.next.as_deref()))
+    };
+    Ok(Page::new("Notices", body).with(table))
 }

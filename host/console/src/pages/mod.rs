@@ -1,5 +1,6 @@
 //! Which page an address stands for.
 
+mod answer_forms;
 mod answers;
 mod attention;
 mod audit;
@@ -36,7 +37,7 @@ use crate::layout::{Page, framed};
 use crate::visit::{Result, Visit};
 use crate::widgets::text::refusal;
 
-pub const PATHS: [&str; 16] = [
+pub const PATHS: [&str; 17] = [
     "/",
     "/jobs",
     "/jobs/{job}",
@@ -44,6 +45,7 @@ pub const PATHS: [&str; 16] = [
     "/jobs/{job}/refused-rows",
     "/answers",
     "/answers/{answer}",
+    "/answers/{answer}/notices",
     "/new",
     "/partners",
     "/partners/{destination}",
@@ -109,6 +111,7 @@ fn find<'a>(visit: &'a Visit<'a>, path: &'a str) -> BoxFuture<'a, Result<Page>> 
         ["jobs", job, "receipt"] => receipt::page(visit, job).boxed(),
         ["jobs", job, "refused-rows"] => answers::refused_rows(visit, job).boxed(),
         ["answers"] => answers::list(visit).boxed(),
+        ["answers", answer, "notices"] => answers::notices(visit, answer).boxed(),
         ["answers", answer] => answers::page(visit, answer).boxed(),
         ["new"] => new_job::page(visit).boxed(),
         ["partners", destination, "statement"] => statement::page(visit, destination).boxed(),

@@ -3,11 +3,13 @@
 //! The keys of rows and the partner's reasons are content. Nothing here checks a role or writes the audit: the API does both
 //! before content is read.
 
+mod add;
 mod decide;
 mod folder;
 mod read;
 
+pub use add::{AddedAnswer, AnswerAddition, StatedAnswer};
 pub use decide::{TieRequest, dismiss, fetch_now, tie};
-pub use folder::AnswerFolder;
-pub use read::{AnswerDetails, AnswersOfJob, download, of_job, refused_rows, show};
-pub use read::{part_in_words, result_of_part, state_in_words, verdict_in_words};
+pub use folder::{AnswerFolder, AnswerReader};
+pub use read::{AnswerDetails, AnswersOfJob, download, notices, of_job, refused_rows, show};
+pub use read::{notice_in_words, part_in_words, result_of_part, state_in_words, verdict_in_words};

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_store::Pool;
+use waybill_store::answers::notices::{self, AnswerNotice};
 use waybill_store::answers::read::{
     self, AnswerPart, AnswerState, FetchedAnswer, RowVerdict, VerdictSubject, WhyUntied,
 };
@@ -71,7 +72,7 @@ pub async fn of_job(pool: &Pool, job: JobRef) -> Result<AnswersOfJob, OperationE
     let standings = Standings::read(pool, &[job.id]).await?;
     let standing = standings.of(job.id);
     let none =
-        "No answer is on record, and none is awaited. Only what the reader under [answers] has read is listed here.";
+        "No answer is on record, and none is awaited. Only what a reader has read, or a person has added, is listed here.";
     Ok(AnswersOfJob {
         job,
         sentence: standing.as_ref().map_or_else(|| none.to_owned(), sentences),
@@ -85,6 +86,18 @@ pub async fn refused_rows(pool: &Pool, job: JobRef, skip: u32, most: u16) -> Res
     jobs::find(pool, job).await?;
     let files = Standings::read(pool, &[job.id]).await?.files(job.id);
     Ok(read::not_accepted(pool, &files, skip, most).await?)
+}
+
+/// The notices of an answer, or of one of its parts.
+pub async fn notices(
+    pool: &Pool,
+    tenant: Uuid,
+    typed: &str,
+    part: Option<u32>,
+    skip: u32,
+    most: u16,
+) -> Result<Vec<AnswerNotice>, OperationError> {
+    Ok(notices::list(pool, find(pool, tenant, typed).await?.answer, part, skip, most).await?)
 }
 
 /// The file as it was fetched.
@@ -114,6 +127,11 @@ pub fn state_in_words(answer: &FetchedAnswer) -> String {
             format!("It has {}, with {} tied to no job.", counted(all, "part"), grouped(untied))
         }
     };
+    let own = match answer.added_by.as_ref().zip(answer.added_because.as_ref()) {
+        Some((by, why)) => stopped(&format!("{own} {} added it by hand: {}", bounded(by, WORDS), bounded(why, WORDS))),
+        None => own,
+    };
+    let own = answer.notices.iter().fold(own, |own, notices| format!("{own} It has {}.", bounded(notices, 2 * WORDS)));
     match answer.dismissed_by.as_ref().zip(answer.dismissed_because.as_ref()) {
         Some((by, why)) => stopped(&format!("{own} {} dismissed it: {}", bounded(by, WORDS), bounded(why, WORDS))),
         None => own,
@@ -139,6 +157,7 @@ pub fn result_of_part(part: &AnswerPart) -> String {
     of_file
         .into_iter()
         .chain(of_rows)
+        .chain((part.notices > 0).then(|| counted(part.notices, "notice")))
         .reduce(|first, next| format!("{first}, {next}"))
         .unwrap_or("no decision".to_owned())
 }
@@ -155,6 +174,8 @@ pub fn part_in_words(part: &AnswerPart) -> String {
         Some("stem") => "the stem of our file's name",
         Some("serial") => "the serial number",
         Some("reference") => "the reference in our file",
+        Some("labels") => "the labels of its rows",
+        Some("request") => "the request that it replies to",
         Some("rows") => "the keys of its rows",
         Some(other) => other,
     };
@@ -164,13 +185,17 @@ pub fn part_in_words(part: &AnswerPart) -> String {
 fn why_untied(part: &AnswerPart) -> String {
     let jobs = part.fitting_jobs.iter().map(|job| format!("job {job}")).collect::<Vec<_>>().join(", ");
     match part.why_untied {
+        Some(WhyUntied::FitsSeveral) if part.fitting_jobs.len() == 1 => {
+            format!("It fits {jobs}, but its numbers or labels stood for other rows in the file that this job replaces.")
+        }
         Some(WhyUntied::FitsSeveral) => format!("It fits several jobs: {jobs}."),
         Some(WhyUntied::Repeated) => {
             format!("It fits {jobs}, but the partner has said the same before, so it may be about an earlier file.")
         }
         Some(WhyUntied::OtherRows) => format!(
             "It fits {jobs}, but that file had none of its rows. It may be about another file, or the partner does not \
-             quote the values of the row_key exactly."
+             quote the values of the row_key exactly. A line number or another label finds its row only if the builder has \
+             reported it, as with the setting row_numbers."
         ),
         Some(WhyUntied::AfterLoss) => format!(
             "It fits {jobs}, but it may be about a later file, which the database has lost in a restore or a failover."
@@ -182,13 +207,23 @@ fn why_untied(part: &AnswerPart) -> String {
 
 /// What a verdict is about, and what it says.
 pub fn verdict_in_words(verdict: &RowVerdict) -> (String, String) {
-    let key = verdict.key.as_ref().map_or_else(|| "(no longer kept)".to_owned(), |key| key.join(", "));
-    let subject = match verdict.about {
-        VerdictSubject::File => "the whole file".to_owned(),
-        VerdictSubject::Group => format!("the group {key}"),
-        VerdictSubject::Row => key,
-    };
+    let subject = subject_in_words(verdict.about, verdict.key.as_deref());
     let remarks = [(verdict.is_disputed, ", but also accepted"), (verdict.is_released, ", released")];
     let remarks: String = remarks.into_iter().filter_map(|(applies, words)| applies.then_some(words)).collect();
     (subject, format!("{} ({}){remarks}", result_in_words(verdict.result), bounded(&verdict.code, WORDS)))
+}
+
+/// What a notice is about, and what it says.
+pub fn notice_in_words(notice: &AnswerNotice) -> (String, String) {
+    let says = format!("{} ({})", result_in_words(notice.result), bounded(&notice.code, WORDS));
+    (subject_in_words(notice.about, notice.key.as_deref()), says)
+}
+
+fn subject_in_words(about: VerdictSubject, key: Option<&[String]>) -> String {
+    let key = key.map_or_else(|| "(no longer kept)".to_owned(), |key| key.join(", "));
+    match about {
+        VerdictSubject::File => "the whole file".to_owned(),
+        VerdictSubject::Group => format!("the group {key}"),
+        VerdictSubject::Row => key,
+    }
 }

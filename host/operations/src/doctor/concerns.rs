@@ -37,12 +37,12 @@ const ADVICE: [(&str, &str); 19] = [
     ),
     (
         "answer_needs_person",
-        "These files of partners cannot be read, or are tied to no job, and may be refusals. `waybill answer show` says why, and how to tie or dismiss one.",
+        "These files of partners have notices, or may be refusals that cannot be read or are tied to no job. `waybill answer show` gives the reasons, and how to tie or dismiss one.",
     ),
     ("answers_not_fetched", "A refusal may go unseen until this is fixed. Then try again with `waybill answer fetch`."),
     (
         "answer_overdue",
-        "The partner has not decided on these files within the agreed period. Ask them. The finding ends with their decision, or after a week.",
+        "The partner has not decided on these files within the agreed period. Ask them, and record what they say with `waybill answer add`. The finding ends with their decision, or after a week.",
     ),
     ("order_blocked", "Later jobs wait for these. Settle or replace them, or use `waybill job give-up`."),
     ("serial_held", "After a restore, state the last number with `waybill partner serial --last`."),

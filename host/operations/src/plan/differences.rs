@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use waybill_plugin::ServedDestination;
+use waybill_rules::answers::AnswerRules;
 
 use super::Change;
 use super::report::{Action, DestinationPlan, Difference, Level};
@@ -17,6 +18,7 @@ pub(super) fn describe(change: &Change<'_>) -> DestinationPlan {
         if change.before.is_some_and(|known| known.is_served.is_some()) { Action::Change } else { Action::Add };
     let mut plan = DestinationPlan::new(action, new.id, new.tenant, &bundle.partner, &new.name);
     plan.differences = of(change);
+    of_readers(change, &mut plan);
     if action == Action::Add {
         plan.say(Level::Note, "receiver", format!("Its files would go to {}.", new.receiver(&bundle.manifest)));
     }
@@ -24,6 +26,21 @@ pub(super) fn describe(change: &Change<'_>) -> DestinationPlan {
         plan.say(Level::Note, "disabled", "It is disabled or retired, and would stay so.".to_owned());
     }
     plan
+}
+
+fn of_readers(change: &Change<'_>, plan: &mut DestinationPlan) {
+    let Some(Ok(before)) = change.before.map(|known| AnswerRules::from_stored(&known.rules)) else { return };
+    let after = change.new.destination.answer_rules();
+    let lacks = |all: &[AnswerRules], one: &AnswerRules| {
+        all.iter().all(|other| (&other.reader, &other.name, other.twin) != (&one.reader, &one.name, one.twin))
+    };
+    for gone in before.iter().filter(|one| lacks(after, one)) {
+        plan.say(Level::Note, "answers_end", format!("{} would no longer be read by {}.", gone.name.as_str(), gone.reader));
+    }
+    if !before.is_empty() && after.len() > before.len() {
+        let sentence = "The kept answers that no reader could read would be tried again, and their refusals would count.";
+        plan.say(Level::Note, "reader_added", sentence.to_owned());
+    }
 }
 
 fn of(change: &Change<'_>) -> Vec<Difference> {

@@ -4,15 +4,30 @@ use time::OffsetDateTime;
 use waybill_bundle::AnswerTerms;
 use waybill_plugin::{AnswerKeys, Destination};
 use waybill_remote::{Finding, FindingStatus, Session};
+use waybill_rules::answers::AnswerPattern;
 
 use crate::words::counted;
 
 /// The most answers that are counted.
 const MOST_COUNTED: usize = 1000;
 
-/// Lists the folder. No answer is read, because a server may allow only one download.
-pub(super) async fn folder(session: &Session, destination: &Destination) -> Option<Finding> {
-    let pattern = &destination.answer_rules()?.name;
+/// Lists each reader's folder. No answer is read, because a server may allow only one download.
+pub(super) async fn folders(session: &Session, destination: &Destination) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for rules in destination.answer_rules().iter().filter(|_| !session.capabilities().is_api) {
+        findings.push(folder(session, &rules.name).await);
+    }
+    without_repeats(findings)
+}
+
+/// Readers may share their files and their keys.
+fn without_repeats(mut findings: Vec<Finding>) -> Vec<Finding> {
+    let mut said = std::collections::HashSet::new();
+    findings.retain(|finding| said.insert(finding.sentence.clone()));
+    findings
+}
+
+async fn folder(session: &Session, pattern: &AnswerPattern) -> Finding {
     let (own, folder) = (pattern.clone(), pattern.folder());
     let listed = session.list(folder, pattern.prefix(), MOST_COUNTED, move |name| own.matches(name)).await;
     let (stands, sentence) = match listed {
@@ -32,11 +47,15 @@ pub(super) async fn folder(session: &Session, destination: &Destination) -> Opti
         ),
         Err(error) => (FindingStatus::NotShown, format!("the listing was interrupted ({error}); check again")),
     };
-    Some(Finding { about: "answers".to_owned(), stands, sentence, next: None })
+    Finding { about: "answers".to_owned(), stands, sentence, next: None }
 }
 
 /// One finding each for the decryption key and for `signed_by`, where they are set. This blocks while it reads the keys.
-pub(super) fn keys(destination: &Destination, terms: &AnswerTerms) -> Vec<Finding> {
+pub(super) fn keys(destination: &Destination, readers: &[AnswerTerms]) -> Vec<Finding> {
+    without_repeats(readers.iter().flat_map(|terms| keys_of_reader(destination, terms)).collect())
+}
+
+fn keys_of_reader(destination: &Destination, terms: &AnswerTerms) -> Vec<Finding> {
     let AnswerKeys { decryption, senders } = AnswerKeys::check(destination, terms);
     let until = |end: OffsetDateTime| format!(", until {}", end.date());
     let mut findings = Vec::new();

@@ -72,7 +72,7 @@ pub async fn check(
     }
     let recorded = store::keep_check(pool, finished(destination, by, &reached)?).await?;
     let state = store::destination_state(pool, destination.id).await?;
-    let folder = if let Reached::Proven { answers, .. } = &reached { answers.clone() } else { None };
+    let folder = if let Reached::Proven { answers, .. } = &reached { answers.clone() } else { Vec::new() };
     let mut report = report(
         destination,
         manifest,
@@ -85,10 +85,10 @@ pub async fn check(
     if report.server.is_some() {
         report.findings.extend(super::keys::next_login_key(destination).await);
     }
-    let (own, terms) = (destination.clone(), manifest.answers().cloned());
+    let (own, terms) = (destination.clone(), manifest.answers().to_vec());
     let keys = tokio::task::spawn_blocking(move || {
         let of_files = super::keys::zip_password(&own).into_iter().chain(super::keys::finding(&own));
-        of_files.chain(terms.iter().flat_map(|terms| answers::keys(&own, terms))).collect::<Vec<_>>()
+        of_files.chain(answers::keys(&own, &terms)).collect::<Vec<_>>()
     });
     // These are no terms of the contract, so a fault makes the check fail without contradicting it.
     for finding in keys.await?.into_iter().chain(folder) {
@@ -116,8 +116,8 @@ enum Reached {
     Proven {
         facts: ServerFacts,
         check: Box<remote::CheckResult>,
-        /// What listing the folder of answers showed.
-        answers: Option<Finding>,
+        /// What listing the folders of answers showed.
+        answers: Vec<Finding>,
         /// The trial of an upload in parts, if the bundle allows a file that needs one.
         parts: Option<Finding>,
     },
@@ -146,7 +146,7 @@ async fn reach(destination: &Destination, manifest: &Manifest) -> Reached {
         Ok::<_, remote::RemoteError>((check, parts))
     }
     .await;
-    let answers = answers::folder(&session, destination).await;
+    let answers = answers::folders(&session, destination).await;
     session.close().await;
     match checked {
         Ok((check, parts)) => Reached::Proven { facts, check: Box::new(check), answers, parts },

@@ -150,13 +150,14 @@ pub fn examine_texts(
         member_builders.extend(component(Part::Builder, file).map(|sha256| (file.file.clone(), sha256)));
     }
     member_builders.remove(&manifest.builder.file);
-    let reader =
-        manifest.answers().and_then(|answers| examined.component(&engine, directory, &answers.reader, World::Answers));
+    let readers = (manifest.answers().iter())
+        .map(|terms| examined.component(&engine, directory, &terms.reader, World::Answers).unwrap_or(Sha256([0; 32])))
+        .collect();
     if let Some(texts) = texts {
         let none = Sha256([0; 32]);
         let (builder, destination) = (builder.unwrap_or(none), destination.unwrap_or(none));
         let described =
-            BundleFacts { manifest: &manifest, spellings, builder, destination, reader, member_builders, directory };
+            BundleFacts { manifest: &manifest, spellings, builder, destination, readers, member_builders, directory };
         match texts.and_then(|texts| parse_destinations(&texts, &described, database).map_err(BundleFault::Document)) {
             Ok(list) if list.entries.is_empty() => {
                 examined.problems.extend(list.refused.into_iter().map(|one| one.fault));

@@ -194,7 +194,8 @@ fn load_bundle(
     let read = |part, file| manifest.has(part).then(|| read_component(directory, file)).transpose();
     let builder = read(Part::Builder, &manifest.builder)?;
     let destination = read(Part::Destination, &manifest.destination)?;
-    let reader = manifest.answers().map(|answers| read_component(directory, &answers.reader)).transpose()?;
+    let readers = manifest.answers().iter().map(|answers| read_component(directory, &answers.reader));
+    let readers: Vec<_> = readers.collect::<Result<_, _>>()?;
     let others = manifest.member_builders().into_iter().map(|file| read_component(directory, file));
     let others: BTreeMap<_, _> =
         others.map(|read| read.map(|read| (read.file.clone(), read))).collect::<Result<_, _>>()?;
@@ -205,7 +206,7 @@ fn load_bundle(
         spellings,
         builder: sha256(&builder),
         destination: sha256(&destination),
-        reader: reader.as_ref().map(|read| read.sha256),
+        readers: readers.iter().map(|read| read.sha256).collect(),
         member_builders: others.iter().map(|read| (read.file.clone(), read.sha256)).collect(),
         directory,
     };
@@ -218,7 +219,7 @@ fn load_bundle(
     }
     let destinations = entries.into_iter().map(|entry| Arc::new(Destination::new(entry, &manifest))).collect();
 
-    let warnings = [&builder, &destination, &reader].into_iter().flatten().chain(&others);
+    let warnings = [&builder, &destination].into_iter().flatten().chain(&readers).chain(&others);
     let warnings = warnings.filter_map(|read| frozen_javascript::warning(&read.file, &read.bytes));
     let warnings = warnings.chain(destinations_text.as_ref().and_then(|texts| texts.warning.clone())).collect();
     let link_builder = |read: ComponentBytes| {
@@ -251,7 +252,7 @@ fn load_bundle(
             })
         })
         .transpose()?;
-    let reader = reader.map(|read| shared.link_reader(read, name, compiling)).transpose()?;
+    let readers = readers.into_iter().map(|read| shared.link_reader(read, name, compiling)).collect::<Result<_, _>>()?;
     let bundle = Bundle {
         directory: name.to_owned(),
         partner: manifest.partner.clone(),
@@ -265,7 +266,7 @@ fn load_bundle(
             builder,
             destination,
             member_builders,
-            reader,
+            readers,
         }),
     };
     Ok((bundle, DocumentTexts { manifest: text, destinations: destinations_text.unwrap_or_default() }))

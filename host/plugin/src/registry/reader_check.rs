@@ -1,4 +1,4 @@
-//! Checks a bundle's reader when it is loaded: its settings, the partner's public keys, and the meanings of its words.
+//! Checks each reader of a bundle when it is loaded: its settings, the partner's public keys, and the meanings of its words.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,13 +20,22 @@ use crate::sandbox::worlds::{CallIdentity, State, reader_settings};
 pub(super) const BOUNDS: Bounds<'static> =
     Bounds { timeout: Duration::from_secs(20), limit: "at load, whatever call_seconds says", stop: None };
 
-/// Gives the reader its meanings, or refuses the bundle.
+/// Gives each reader its meanings, or refuses the bundle.
 pub(super) async fn check(bundle: &mut Bundle, texts: &DocumentTexts) -> Result<(), BundleFault> {
-    let Some((terms, reader)) = bundle.manifest.answers().zip(bundle.prepared.reader.as_ref()) else { return Ok(()) };
+    for index in 0..bundle.prepared.readers.len() {
+        check_one(bundle, index, texts).await?;
+    }
+    Ok(())
+}
+
+async fn check_one(bundle: &mut Bundle, index: usize, texts: &DocumentTexts) -> Result<(), BundleFault> {
+    let Some((terms, reader)) = bundle.manifest.answers().get(index).zip(bundle.prepared.readers.get(index)) else {
+        return Ok(());
+    };
     // A key that has expired does not refuse the bundle, whose deliveries can go on.
     if let Some(Err(error)) = terms.public_keys.as_ref().map(|keys| SenderKeys::read(keys, OffsetDateTime::UNIX_EPOCH))
     {
-        return Err(texts.answers_fault(&["signed_by"], format!("`signed_by`: {error}")));
+        return Err(texts.answers_fault(index, &["signed_by"], format!("`signed_by`: {error}")));
     }
     let (file, world) = (terms.reader.file.clone(), Arc::clone(&reader.world));
     let declared = run(store(bundle, "settings"), BOUNDS, |mut store| async move {
@@ -37,7 +46,7 @@ pub(super) async fn check(bundle: &mut Bundle, texts: &DocumentTexts) -> Result<
         |error| BundleFault::Component { file: file.clone(), what: format!("could not declare its settings: {error}") };
     let declared = declared.await.map_err(failed)?.1;
     if let Some((name, what)) = declared.as_ref().and_then(|declared| reader_fault(declared, &terms.options)) {
-        return Err(texts.answers_fault(&["options", &name], what));
+        return Err(texts.answers_fault(index, &["options", &name], what));
     }
     let (world, options) = (Arc::clone(&reader.world), reader_settings(&terms.options));
     let called = run(store(bundle, "meanings"), BOUNDS, |mut store| async move {
@@ -47,16 +56,17 @@ pub(super) async fn check(bundle: &mut Bundle, texts: &DocumentTexts) -> Result<
     let (_, of_reader) = called.await.map_err(|error| {
         let what = if let CallError::Failed { text, .. } = error { text } else { error.to_string() };
         let named = terms.options.keys().filter_map(|name| Some((what.find(&format!("{name:?}"))?, name.as_str())));
-        texts.answers_fault(&["options", named.min().map_or("", |(_, name)| name)], format!("for the reader, {what}"))
+        texts.answers_fault(index, &["options", named.min().map_or("", |(_, name)| name)], format!("for the reader, {what}"))
     })?;
-    let meanings = Meanings::join(of_reader, &terms.meanings).map_err(|what| texts.answers_fault(&[], what))?;
+    let meanings = Meanings::join(of_reader, &terms.meanings).map_err(|what| texts.answers_fault(index, &[], what))?;
+    let meanings = meanings.with_notices(terms.notices.clone());
     if declared.is_none() {
         bundle
             .prepared_mut()
             .warnings
             .push(format!("{file} does not declare its settings, so a misspelt one goes unnoticed"));
     }
-    if let Some(reader) = &mut bundle.prepared_mut().reader {
+    if let Some(reader) = bundle.prepared_mut().readers.get_mut(index) {
         reader.meanings = Arc::new(meanings);
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! What the partner's words for results mean: the reader's own table, overridden by the lists under `[answers]`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use waybill_bundle::EVERY_OTHER_WORD;
 use waybill_rules::answers::AnswerResult;
@@ -10,18 +10,17 @@ use crate::sandbox::reported::bounded;
 
 /// The words are in upper case.
 #[derive(Default)]
-pub(crate) struct Meanings(BTreeMap<String, AnswerResult>);
+pub(crate) struct Meanings {
+    all: BTreeMap<String, AnswerResult>,
+    of_manifest: BTreeMap<String, AnswerResult>,
+    notices: BTreeSet<String>,
+}
 
 impl Meanings {
     pub fn join(of_reader: Vec<Meaning>, of_manifest: &BTreeMap<String, AnswerResult>) -> Result<Self, String> {
         let mut all = BTreeMap::new();
         for Meaning { code, verdict } in of_reader {
-            let result = match verdict {
-                Verdict::Received => AnswerResult::Received,
-                Verdict::Accepted => AnswerResult::Accepted,
-                Verdict::PartlyAccepted => AnswerResult::PartlyAccepted,
-                Verdict::Refused => AnswerResult::Refused,
-            };
+            let result = result_of(verdict);
             let word = code.trim().to_uppercase();
             if word == EVERY_OTHER_WORD && result == AnswerResult::Accepted {
                 return Err(
@@ -37,10 +36,31 @@ impl Meanings {
         if all.is_empty() {
             return Err("the reader knows none of the partner's words for results, so it could read no answer; list them under [answers], as in `accepted = [\"OK\"]` and `refused = [\"ERROR\"]`".to_owned());
         }
-        Ok(Self(all))
+        Ok(Self { all, of_manifest: of_manifest.clone(), notices: BTreeSet::new() })
     }
 
-    pub fn of(&self, word: &str) -> Option<AnswerResult> {
-        self.0.get(&word.to_uppercase()).or_else(|| self.0.get(EVERY_OTHER_WORD)).copied()
+    /// Makes notices of these words of the manifest.
+    pub fn with_notices(self, notices: BTreeSet<String>) -> Self {
+        Self { notices, ..self }
+    }
+
+    /// A statement's result, and whether it is a notice. The bundle's lists come first, then what the reader says of this
+    /// statement, and then its table.
+    pub fn of_statement(&self, word: &str, verdict: Option<Verdict>, is_notice: bool) -> (Option<AnswerResult>, bool) {
+        let word = word.to_uppercase();
+        if let Some(listed) = self.of_manifest.get(&word) {
+            return (Some(*listed), self.notices.contains(&word));
+        }
+        let result = verdict.map(result_of).or(self.all.get(&word).or_else(|| self.all.get(EVERY_OTHER_WORD)).copied());
+        (result, is_notice && result != Some(AnswerResult::Refused))
+    }
+}
+
+pub(crate) const fn result_of(verdict: Verdict) -> AnswerResult {
+    match verdict {
+        Verdict::Received => AnswerResult::Received,
+        Verdict::Accepted => AnswerResult::Accepted,
+        Verdict::PartlyAccepted => AnswerResult::PartlyAccepted,
+        Verdict::Refused => AnswerResult::Refused,
     }
 }

@@ -2,11 +2,13 @@
 //!
 //! How findings are tied to deliveries and added up is decided in the schema (`add_findings`, `judge_answers`).
 
+mod choice;
 mod pattern;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use self::choice::{ReaderChoice, readers_to_try};
 pub use self::pattern::{AnswerPattern, PatternError};
 
 /// The most bytes of a word that names a delivery, a row or a result. A longer one makes the answer unreadable.
@@ -51,6 +53,10 @@ pub enum Subject {
     File,
     /// One row, with a word for each column of its key.
     Row(Vec<String>),
+    /// One row, by the partner's number for its line in our file.
+    Line(u64),
+    /// One row, by its place from 1 in a list that has a result for each of the file's rows.
+    Position { row: u64, of: u64 },
     /// Several rows that the answer names only together, such as a block of payments or a transaction set.
     Group(String),
     /// A number of rows that have this result, by the partner's own count.
@@ -69,6 +75,8 @@ pub struct Finding {
     pub code: String,
     /// What that word means.
     pub result: AnswerResult,
+    /// A person should read the reason, although nothing is refused.
+    pub is_notice: bool,
     pub reason: Option<String>,
 }
 
@@ -103,8 +111,9 @@ impl TieBy {
     }
 }
 
-/// What a destination says about its answers. The database stores it among the rules, under `answers`.
+/// What a destination says about the answers that one of its readers reads.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a term that is agreed by itself")]
 pub struct AnswerRules {
     /// The files that are answers.
     pub name: AnswerPattern,
@@ -123,13 +132,36 @@ pub struct AnswerRules {
     pub accepts_unnamed_rows: bool,
     /// The name of the built-in reader, or of the component's file.
     pub reader: String,
-    /// The digest of everything in the bundle that decides how an answer is opened and read.
+    /// Tells apart the readers that have the same component and the same `name`. The first of them has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub twin: Option<std::num::NonZeroUsize>,
+    /// What the partner has not refused within the period counts as accepted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accepts_by_silence: bool,
+    /// The partner names rows by the words with which the builder has labeled them, and not by their keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub quotes_labels: bool,
+    /// A refused row has come back after the partner had taken it, as a returned payment does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reads_returns: bool,
+    /// The digest of everything in the bundle that decides how an answer is opened and read. All readers have the same.
     pub digest: String,
 }
 
 impl AnswerRules {
     /// Reads them from a destination's rules, as the database stores those.
-    pub fn from_stored(rules: &serde_json::Value) -> serde_json::Result<Option<Self>> {
-        rules.get("answers").map(Self::deserialize).transpose()
+    pub fn from_stored(rules: &serde_json::Value) -> serde_json::Result<Vec<Self>> {
+        let others = rules.pointer("/answers/others").and_then(serde_json::Value::as_array);
+        rules.get("answers").into_iter().chain(others.into_iter().flatten()).map(Self::deserialize).collect()
+    }
+
+    /// What the database stores under `answers`: the first reader, which older hosts can show, and in it the `others`.
+    pub fn to_stored(readers: &[Self]) -> serde_json::Result<Option<serde_json::Value>> {
+        let Some((first, others)) = readers.split_first() else { return Ok(None) };
+        let mut stored = serde_json::to_value(first)?;
+        if let Some(table) = stored.as_object_mut().filter(|_| !others.is_empty()) {
+            table.insert("others".to_owned(), serde_json::to_value(others)?);
+        }
+        Ok(Some(stored))
     }
 }

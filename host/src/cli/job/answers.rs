@@ -1,16 +1,19 @@
 //! `waybill job answers`: what the partner has answered to a job, and which rows they have not accepted.
 
 use serde::Serialize;
-use waybill_api::requests::answers::{ListAnswersOfJob, ListRefusedRows};
+use waybill_api::requests::answers::{ListAnswersOfJob, ListNotices, ListRefusedRows};
 use waybill_api::requests::fields::{Limit, Page};
 use waybill_operations::answers::{AnswersOfJob, result_of_part, verdict_in_words};
 use waybill_operations::words::bounded;
-use waybill_operations::{OperationError, RefusalKind, command_line};
 use waybill_store::answers::read::RowVerdict;
 
-use crate::cli::arguments::{By, OneJob, UsageError};
+use crate::cli::arguments::{By, OneJob};
 use crate::cli::backend::Backend;
+use crate::cli::notices::{NoticeList, why_not_shown};
 use crate::cli::output::{Ended, Output};
+
+/// The notices of further answers are only counted.
+const MOST_NOTICE_LISTS: usize = 20;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Answers {
@@ -34,13 +37,15 @@ struct Report {
     rows: Option<Page<RowVerdict>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     rows_not_shown: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notices: Vec<NoticeList>,
 }
 
 impl Answers {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let Self { target, limit, cursor, by } = self;
         let answered = backend.ask(&target.tenant, None, ListAnswersOfJob { job: target.job }).await?;
-        let mut report = Report { answered, rows: None, rows_not_shown: None };
+        let mut report = Report { answered, rows: None, rows_not_shown: None, notices: Vec::new() };
         if report.answered.standing.as_ref().is_some_and(|standing| standing.has_rows_to_list) {
             let request = ListRefusedRows { job: report.answered.job.id.to_string(), limit: Limit(limit), cursor };
             match backend.ask(&target.tenant, Some(&by), request).await {
@@ -48,19 +53,13 @@ impl Answers {
                 Err(error) => report.rows_not_shown = Some(why_not_shown(error)?),
             }
         }
+        for part in report.answered.answers.iter().filter(|part| part.notices > 0).take(MOST_NOTICE_LISTS) {
+            let request =
+                ListNotices { answer: part.answer.to_string(), part: Some(part.part), limit: Limit(limit), cursor: None };
+            report.notices.push(NoticeList::read(backend, &target.tenant, &by, request).await?);
+        }
         output.answer(&report, || report.in_words())?;
         Ok(Ended::Done)
-    }
-}
-
-/// The answers are worth showing also to somebody who may not see the rows, or has given no name for the audit.
-fn why_not_shown(error: anyhow::Error) -> anyhow::Result<String> {
-    match (error.downcast_ref(), error.downcast_ref()) {
-        (Some(OperationError::Refused(refusal)), _) if refusal.kind == RefusalKind::Forbidden => {
-            Ok(command_line::message(&refusal.message))
-        }
-        (_, Some(UsageError(why))) => Ok(why.clone()),
-        _ => Err(error),
     }
 }
 
@@ -82,6 +81,8 @@ impl Report {
             paragraphs.extend(next.as_ref().map(|next| format!("There are more rows. Add --cursor {next}")));
         }
         paragraphs.extend(self.rows_not_shown.as_ref().map(|why| format!("The rows are not shown, because {why}.")));
+        paragraphs.extend(self.notices.iter().map(NoticeList::in_words));
+        paragraphs.dedup();
         paragraphs.join("\n\n")
     }
 }

@@ -74,6 +74,18 @@ pub async fn go_on_after(pool: &Pool, round: Round, wait: Duration) -> Result<()
     run!(pool, "go_on_with_answers", query.execute).map(drop)
 }
 
+/// Lets silence count for the periods that had ended when this round began. The round must have stored every answer.
+pub async fn note_silence(pool: &Pool, round: Round, digest: &str) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::note_silence
+         SELECT FROM note_silence($1, $2, $3)",
+        round.destination,
+        round.token,
+        digest
+    );
+    run!(pool, "note_silence", query.execute).map(drop)
+}
+
 /// The result of [`note_listing`].
 pub struct NewFiles {
     pub listed_at: OffsetDateTime,

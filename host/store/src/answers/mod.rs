@@ -1,7 +1,10 @@
 //! The partner's answers: fetching them, recording what a reader finds, and what people read and decide.
 
+pub mod adding;
+pub mod api_results;
 pub mod decisions;
 pub mod fetching;
+pub mod notices;
 pub mod read;
 pub mod reading;
 mod references;

@@ -9,12 +9,13 @@ use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::policy::Upload;
 
+use super::summaries::Silence;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::timestamp::Timestamp;
 
-/// A file that was fetched from a partner.
+/// A file that was fetched from a partner, or what a person has added in its place.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Answer")]
 pub struct FetchedAnswer {
@@ -43,10 +44,17 @@ pub struct FetchedAnswer {
     pub was_encrypted: bool,
     pub part_count: u64,
     pub untied_parts: u64,
-    /// It is unreadable, or has a part that is tied to no job, and nobody has dismissed it.
+    /// Its notices in a few words, if it has any.
+    pub notices: Option<String>,
+    /// It is unreadable, has a part that is tied to no job, or has a notice, and nobody has dismissed it.
     pub needs_person: bool,
     pub dismissed_by: Option<String>,
     pub dismissed_because: Option<String>,
+    /// The person who handed it in or recorded it, and that person's reason. Null if a host fetched it.
+    pub added_by: Option<String>,
+    pub added_because: Option<String>,
+    /// The unreadable answer whose place it takes.
+    pub stands_for: Option<Uuid>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -122,8 +130,9 @@ async fn described(pool: &Pool, ids: &[Uuid]) -> Result<Vec<FetchedAnswer>, Stor
                       'tenant', tenant_id, 'name', name, 'fetched_at', listed_at, 'bytes', bytes, 'sha256', encode(sha256, 'hex'),
                       'is_kept', EXISTS (SELECT FROM uploads WHERE id = answer.upload_id AND removed_at IS NULL),
                       'state', coalesce(outcome, 'reading'), 'problem', problem, 'reader', reader, 'reader_digest', encode(reader_digest, 'hex'),
+                      'added_by', added_by, 'added_because', added_because, 'stands_for', stands_for,
                       'signed_by', signed_by, 'was_encrypted', was_encrypted, 'part_count', parts.count, 'untied_parts', parts.untied,
-                      'needs_person', needs_person, 'dismissed_by', dismissed_by, 'dismissed_because', dismissed_because) AS "answer!: Json<FetchedAnswer>"
+                      'notices', notices, 'needs_person', needs_person, 'dismissed_by', dismissed_by, 'dismissed_because', dismissed_because) AS "answer!: Json<FetchedAnswer>"
            FROM answers AS answer,
                 LATERAL (SELECT count(*), count(*) FILTER (WHERE job_id IS NULL) AS untied FROM answer_parts WHERE answer_id = answer.id) AS parts
            WHERE id = ANY ($1) ORDER BY listed_at DESC, id DESC"#,
@@ -164,10 +173,13 @@ pub struct AnswerPart {
     /// How many of the refusals are of groups.
     #[serde(default)]
     pub refused_groups: u64,
+    /// How many of its statements refuse nothing, but ask a person to look.
+    #[serde(default)]
+    pub notices: u64,
     /// The job that it is tied to.
     pub job: Option<Uuid>,
     pub delivery_key: Option<String>,
-    /// `key`, `name`, `stem`, `serial`, `reference`, `rows` or `person`.
+    /// `key`, `name`, `stem`, `serial`, `reference`, `rows`, `labels` or `person`.
     pub tied_by: Option<String>,
     /// The person who tied it, and that person's reason.
     pub decided_by: Option<String>,
@@ -198,6 +210,7 @@ pub async fn parts(pool: &Pool, answer: Option<Uuid>, jobs: &[Uuid], most: u16) 
            SELECT jsonb_build_object(
                       'answer', answer.id, 'answer_name', name, 'fetched_at', listed_at, 'part', number, 'quoted', quote, 'result', file_result,
                       'code', file_code, 'named_rows', named_rows, 'refused_rows', refusals, 'job', job_id,
+                      'notices', (SELECT count(*) FROM answer_notices WHERE part_id = part.id),
                       'refused_groups', (SELECT count(*) FROM answer_rows WHERE part_id = part.id AND result <> 'accepted' AND result = 'refused' AND is_group),
                       'delivery_key', (SELECT delivery_key FROM export_jobs WHERE id = part.job_id), 'tied_by', tied_by, 'decided_by', decided_by,
                       'decided_because', decided_because, 'why_untied', why_untied, 'fitting_jobs', fitting_jobs) AS "part!: Json<AnswerPart>"
@@ -248,6 +261,10 @@ pub async fn not_accepted(pool: &Pool, jobs: &[Uuid], skip: u32, most: u16) -> R
 /// What the partner has said of one row in one file.
 #[derive(Debug, Default, Deserialize)]
 pub struct VerdictOfRow {
+    /// The code and the reason are those of a notice.
+    #[serde(default)]
+    pub has_notice: bool,
+    pub silence: Option<Silence>,
     /// `None` if the partner has not answered.
     pub result: Option<AnswerResult>,
     pub code: Option<String>,
@@ -258,7 +275,12 @@ pub struct VerdictOfRow {
 pub async fn verdict_of_row(pool: &Pool, job: Uuid, digest: Uuid) -> Result<VerdictOfRow, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::verdict_of_row
-           SELECT to_jsonb(verdict) AS "verdict!: Json<VerdictOfRow>" FROM verdict_of_row($1, $2) AS verdict"#,
+           SELECT to_jsonb(verdict) || jsonb_build_object('silence', silence_about($1)) || coalesce((
+                      SELECT jsonb_build_object('has_notice', true, 'code', notice.code, 'reason', notice.reason)
+                      FROM findings_about($2) AS said JOIN answer_notices AS notice USING (part_id, number)
+                      JOIN parts_of_job($1) AS tied ON part_id = (tied.part).id
+                      WHERE verdict.result <> 'refused' ORDER BY tied.listed_at DESC LIMIT 1), '{}')
+                  AS "verdict!: Json<VerdictOfRow>" FROM verdict_of_row($1, $2) AS verdict"#,
         job,
         digest
     );

@@ -18,6 +18,8 @@ pub struct UnreadAnswer {
     pub name: String,
     /// It is `None` if the file was too large to be fetched.
     pub content: Option<Upload>,
+    /// The length of each page, if it comes from an API.
+    pub page_bytes: Vec<i64>,
 }
 
 /// Returns the answers that were never read to their end, oldest first. Unreadable ones are among them when a person
@@ -26,7 +28,7 @@ pub async fn unread(pool: &Pool, round: Round, digest: &str) -> Result<Vec<Unrea
     const ACT: &str = "unread_answers";
     let query = sqlx::query!(
         "-- store::unread_answers
-         SELECT id, name, describe_upload(upload_id) AS content FROM answers
+         SELECT id, name, page_bytes, describe_upload(upload_id) AS content FROM answers
          WHERE destination_id = $1 AND (needs_person OR read_at IS NULL)
            AND (read_at IS NULL OR (outcome = 'unreadable' AND CASE
                    -- An answer that a restore has lost is read once it is fetched again.
@@ -40,7 +42,7 @@ pub async fn unread(pool: &Pool, round: Round, digest: &str) -> Result<Vec<Unrea
     rows.map(|row| {
         let content = row.content.map(serde_json::from_value).transpose();
         let content = content.map_err(|error| StoreError::unreadable(ACT, error))?;
-        Ok(UnreadAnswer { id: row.id, name: row.name, content })
+        Ok(UnreadAnswer { id: row.id, name: row.name, page_bytes: row.page_bytes.unwrap_or_default(), content })
     })
     .collect()
 }
@@ -76,7 +78,7 @@ pub struct RecordedFinding {
     pub quote: Option<String>,
     /// What that word is, if it comes from the answer's name.
     pub quoted_as: Option<TieBy>,
-    /// `file`, `row`, `group`, `count` or `total`.
+    /// `file`, `row`, `line`, `group`, `count` or `total`. A line is a row that cannot lead to its file.
     pub subject: &'static str,
     /// The digest of what names the row or the group.
     pub digest: Option<Uuid>,
@@ -87,6 +89,8 @@ pub struct RecordedFinding {
     pub result: AnswerResult,
     pub code: String,
     pub reason: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_notice: bool,
 }
 
 /// Adds findings with consecutive numbers, and ties them. False if another reading has begun.
@@ -101,6 +105,17 @@ pub async fn add_findings(pool: &Pool, reading: Reading, findings: &[RecordedFin
         findings
     );
     run!(pool, ACT, query.fetch_one)
+}
+
+/// Says that the findings which follow are from another report of the same archive.
+pub async fn end_report(pool: &Pool, reading: Reading) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::end_report
+         SELECT FROM end_report($1, $2)",
+        reading.answer,
+        reading.token
+    );
+    run!(pool, "end_report", query.execute).map(drop)
 }
 
 /// How a reading has ended.

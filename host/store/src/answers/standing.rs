@@ -18,8 +18,9 @@ pub struct JobStanding {
 pub async fn standing_of_job(pool: &Pool, job: Uuid) -> Result<Option<JobStanding>, StoreError> {
     const ACT: &str = "standing_of_job";
     let query = sqlx::query!(
-        "-- store::standing_of_job
-         SELECT result, name FROM job_answers JOIN answers ON answers.id = answer_id WHERE job_id = $1",
+        r#"-- store::standing_of_job
+           SELECT result, concat(name, ' (added by ' || added_by || ')') AS "name!"
+           FROM job_answers JOIN answers ON answers.id = answer_id WHERE job_id = $1"#,
         job
     );
     let Some(row) = run!(pool, ACT, query.fetch_optional)? else { return Ok(None) };

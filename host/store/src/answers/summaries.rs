@@ -49,11 +49,56 @@ pub struct Standing {
     /// The name of the latest answer that changed the standing.
     pub answer: Option<String>,
     pub answered_at: Option<Timestamp>,
+    /// The people who have handed in or recorded some of its answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub added_by: Option<String>,
     /// The end of the agreed period. Null once the partner has decided.
     pub awaited_until: Option<Timestamp>,
     pub period_seconds: Option<u64>,
     /// That period has ended without a decision.
     pub is_overdue: bool,
+    /// Present where silence is agreed to mean acceptance, and nothing else leaves the unnamed rows in doubt. `result` and
+    /// `accepted_rows` have only what the partner has said.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub silence: Option<Silence>,
+    /// How many statements refuse nothing, but ask a person to look at the file or a row.
+    pub notices: u64,
+    /// The first answer with such a notice that nobody has dismissed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub answer_with_notices: Option<Uuid>,
+}
+
+/// What the partner's silence means for the rows that no answer names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct Silence {
+    pub state: SilenceState,
+    /// The end of the period for refusals.
+    pub until: Timestamp,
+}
+
+/// A set has the last of these that one of its files has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SilenceState {
+    /// They count as accepted, until an answer refuses them.
+    Accepted,
+    /// The period has ended, but not all answers have been fetched, read and tied since.
+    Unconfirmed,
+    /// The period has not ended.
+    Open,
+    /// It will never count, because a restore or a failover may have lost a refusal.
+    Lost,
+}
+
+impl Standing {
+    pub fn is_accepted_by_silence(&self) -> bool {
+        self.silence.is_some_and(|silence| silence.state == SilenceState::Accepted)
+    }
+
+    /// True if there is more to tell than that an answer is awaited.
+    pub const fn has_news(&self) -> bool {
+        self.result.is_some() || self.silence.is_some()
+    }
 }
 
 /// The standing of one file.

@@ -1,10 +1,13 @@
 -- store::standings
 WITH asked AS MATERIALIZED (
     SELECT job.id, coalesce(job.replaces_job_id, job.id) AS original, (rules #>> '{answers,period_seconds}')::bigint AS period_seconds,
-           coalesce(folder.began_at, statement_timestamp()) AS fetched_since
+           -- Silence says nothing of a set that has not wholly arrived.
+           CASE WHEN rules @? '$.answers.**.accepts_by_silence' THEN NOT EXISTS (
+               SELECT FROM jobs_of_set(coalesce(job.replaces_job_id, job.id)) AS file WHERE (file.job).status <> 'Completed') END AS knows_silence
     FROM export_jobs AS job JOIN destinations ON destinations.id = job.destination_id
     LEFT JOIN answer_folders AS folder ON folder.destination_id = job.destination_id
-    WHERE job.id = ANY ($1) AND (rules ? 'answers' OR folder.destination_id IS NOT NULL))
+    WHERE job.id = ANY ($1) AND (rules ? 'answers' OR folder.destination_id IS NOT NULL
+                                 OR (SELECT true FROM answers WHERE destination_id = job.destination_id ORDER BY listed_at DESC LIMIT 1)))
 SELECT jsonb_build_object('asked', asked.id, 'job', job.id, 'standing', jsonb_strip_nulls(jsonb_build_object(
            'result', said.result, 'rows', job.row_count, 'accepted_rows', said.accepted_rows, 'refused_rows', said.refused_rows,
            'refused_groups', said.refused_groups, 'released_rows', refused.released,
@@ -14,8 +17,9 @@ SELECT jsonb_build_object('asked', asked.id, 'job', job.id, 'standing', jsonb_st
            'counts_disagree', said.counts_disagree, 'shows_no_acceptance', said.shows_no_acceptance,
            'is_disputed', said.is_disputed OR refused.disputed > 0,
            'needs_person', CASE WHEN said.result = 'partly_accepted' THEN has_open_refusals(job.id) END,
-           'answer', (SELECT name FROM answers WHERE id = said.answer_id), 'answered_at', said.answered_at,
-           'awaited_until', awaited.until, 'period_seconds', asked.period_seconds,
+           'answer', (SELECT name FROM answers WHERE id = said.answer_id), 'answered_at', said.answered_at, 'added_by', answers_added_by(said.job_id),
+           'awaited_until', awaited.until, 'period_seconds', coalesce(extract(epoch FROM awaited.period)::bigint, asked.period_seconds),
+           'silence', silence, 'notices', notices.total, 'answer_with_notices', notices.open_answer,
            'is_overdue', awaited.until < statement_timestamp()))) AS "file!: Json<FileStanding>"
 FROM asked
 CROSS JOIN LATERAL (SELECT asked.id
@@ -27,9 +31,12 @@ JOIN export_jobs AS job ON job.id = file.id
 LEFT JOIN job_answers AS said ON said.job_id = job.id
 LEFT JOIN LATERAL count_refused_rows(CASE WHEN said.result = 'partly_accepted' AND said.refused_rows > 0 THEN job.id END) AS refused ON true
 LEFT JOIN LATERAL (SELECT was_lost_since(job.publish_intended_at) WHERE refused.releasable > 0) AS lost (since) ON true
--- No answer is awaited for a file whose period had ended before its destination got a reader.
-LEFT JOIN LATERAL (SELECT until FROM (SELECT job.delivery_authorized_at + make_interval(secs => asked.period_seconds)) AS period (until)
-                   WHERE (coalesce(said.result, 'received') = 'received' OR (said.result = 'partly_accepted' AND said.pending_rows > 0))
-                     AND job.status IN ('Completed', 'OutcomeUnknown')
-                     AND job.purged_at IS NULL AND until > asked.fetched_since) AS awaited ON true
-WHERE said.job_id IS NOT NULL OR awaited.until IS NOT NULL
+LEFT JOIN LATERAL notices_about(said.job_id) AS notices ON true
+LEFT JOIN LATERAL silence_about(CASE WHEN asked.knows_silence THEN job.id END) AS silence ON true
+LEFT JOIN LATERAL (SELECT sent_at + period AS until, period FROM answer_waits(job.destination_id, job.id)
+                   WHERE lacks_answer AND job.status IN ('Completed', 'OutcomeUnknown') AND job.purged_at IS NULL
+                     -- An API is asked only for the result of a delivered job.
+                     AND (job.status = 'Completed' OR NOT EXISTS (
+                         SELECT FROM export_attempt_events WHERE job_id = job.id AND detail @> '{"api": {"awaits_result": true}}' OFFSET 0))
+                   ORDER BY period LIMIT 1) AS awaited ON true
+WHERE said.job_id IS NOT NULL OR awaited.until IS NOT NULL OR silence IS NOT NULL

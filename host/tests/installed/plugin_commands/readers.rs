@@ -96,6 +96,30 @@ async fn a_new_reader_builds_and_passes_and_a_careless_one_fails() -> anyhow::Re
 }
 
 #[test]
+fn each_sample_goes_to_its_reader_and_a_fault_names_its_table() -> anyhow::Result<()> {
+    let bundle = with_a_built_in_reader()?;
+    let first = "[[answers]]\nbuiltin = 'pain002'\nname = 'out/*'\nperiod_seconds = 60\n";
+    let manifest = MANIFEST.replace("[answers]", &format!("{first}[[answers]]\naccepted_with_notice = ['see']"));
+    bundle.write("partner.toml", &manifest)?;
+    bundle.write("tests/answers/table", "id,result,why\n1,see,moved\n")?;
+    bundle.write("tests/answers/cut", "<Document><CstmrPmtStsRpt>")?;
+    says(&bundle.test(&["--bless"])?, 0, &[]);
+    let found = |name| anyhow::Ok(String::from_utf8(bundle.read(&format!("tests/answers/{name}.findings"))?)?);
+    assert_eq!(found("table")?, "row \"1\" is accepted with a notice (see): moved\n");
+    assert!(found("cut")?.starts_with("unreadable: With pain002, "), "{}", found("cut")?);
+    for (wrong, fault) in [
+        ("accepted_with_notice = ['ok']", "line 12: the word \"ok\" is under both"),
+        ("accepted_with_notice = ['*']", "line 12: with \"*\" under `accepted_with_notice`"),
+        ("silence = 'refused'", "line 12: `silence` can only be"),
+        ("silense = 'accepted'", "line 12: unknown key `silense`; did you mean"),
+    ] {
+        bundle.write("partner.toml", &manifest.replace("accepted_with_notice = ['see']", wrong))?;
+        says(&bundle.author("inspect", &[])?, 4, &[fault]);
+    }
+    Ok(())
+}
+
+#[test]
 fn samples_are_unpacked_and_decoded_within_their_limit() -> anyhow::Result<()> {
     let bundle = with_a_built_in_reader()?;
     bundle.write("partner.toml", &MANIFEST.replace("period_", "unpack = 'gzip'\nmost_mib = 1\nperiod_"))?;
@@ -115,6 +139,38 @@ fn samples_are_unpacked_and_decoded_within_their_limit() -> anyhow::Result<()> {
     bundle.write("tests/answers/wide.findings", "row \"Ä\" is accepted (OK): €\n")?;
     says(&bundle.test(&[])?, 4, &["answers/bomb.gz: findings", "it has more than 1 MiB", "FAIL 1 checks"]);
     says(&bundle.test(&["--only", "answers/bomb.gz", "--bless"])?, 0, &["was rewritten"]);
+    Ok(())
+}
+
+#[test]
+fn json_xml_and_fixed_width_are_read_by_settings() -> anyhow::Result<()> {
+    for (reader, options, sample, expected) in [
+        (
+            "json",
+            "refused_records = 'bad'\nrow_fields = 'id'\nline_field = 'line'\nrefused_count = 'n'",
+            r#"{"bad": [{"id": "\u00c4\/1"}, {"line": 7.0}], "n": 2}"#,
+            "a count of 2 is refused\nrow \"Ä/1\" is refused (bad)\nline 7 is refused (bad)\n",
+        ),
+        (
+            "xml",
+            "refused_records = 'R/Errors/Error'\nrow_fields = '@id'\nfile_delivery_field = 'R/@file'",
+            "<R file='K&#45;1'><Errors/></R>",
+            "a count of 0 of \"K-1\" is refused\n",
+        ),
+        (
+            "fixed-width",
+            "notice_records = 'W'\ntrailer = 'END'\nrow_fields = '2'\nresult_field = '3-4'",
+            "W1C1\nW2no\nEND\n",
+            "row \"1\" is accepted with a notice (C1)\nrow \"2\" is refused (no)\n",
+        ),
+    ] {
+        let bundle = with_a_built_in_reader()?;
+        let (head, _) = MANIFEST.split_once("row_columns").context("the manifest has no columns")?;
+        bundle.write("partner.toml", &(head.replace("\nbuiltin = 'csv'", &format!("\nbuiltin = '{reader}'")) + options))?;
+        bundle.write("tests/answers/one", sample)?;
+        bundle.write("tests/answers/one.findings", expected)?;
+        says(&bundle.test(&[])?, 0, &["findings, cut off"]);
+    }
     Ok(())
 }
 

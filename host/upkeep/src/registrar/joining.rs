@@ -6,6 +6,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 use waybill_bundle::{BundleFault, Manifest};
 use waybill_plugin::{Bundle, Destination};
+use waybill_rules::answers::AnswerRules;
 use waybill_rules::counting::Counting;
 use waybill_rules::job::status::Role;
 use waybill_rules::keeping::KeepingRules;
@@ -35,8 +36,8 @@ pub(super) fn destination_row(bundle: &Bundle, destination: &Destination) -> ser
     if let Some(rules) = rules.as_object_mut().filter(|_| !rows.queries.is_empty()) {
         rules.insert("rows".to_owned(), serde_json::to_value(rows)?);
     }
-    if let Some((rules, answers)) = rules.as_object_mut().zip(destination.answer_rules()) {
-        rules.insert("answers".to_owned(), serde_json::to_value(answers)?);
+    if let Some((rules, answers)) = rules.as_object_mut().zip(AnswerRules::to_stored(destination.answer_rules())?) {
+        rules.insert("answers".to_owned(), answers);
     }
     let counting = destination.version().counting;
     if let Some(rules) = rules.as_object_mut().filter(|_| counting != Counting::default()) {
@@ -154,8 +155,11 @@ fn file_of<'a>(manifest: &'a Manifest, part: &'a str) -> &'a str {
         }
         "builder" => &manifest.builder.file,
         "destination" => &manifest.destination.file,
-        "reader" => manifest.answers().map_or("reader", |answers| &answers.reader.file),
-        "manifest" if manifest.answers().is_some_and(|answers| answers.signed_by.is_some()) => {
+        "reader" => match manifest.answers() {
+            [only] => &only.reader.file,
+            _ => "a reader",
+        },
+        "manifest" if manifest.answers().iter().any(|answers| answers.signed_by.is_some()) => {
             "partner.toml (or a file that it names)"
         }
         "manifest" if manifest.options.contains_key("template") || manifest.options.contains_key("recipients") => {
@@ -182,7 +186,7 @@ pub(super) fn warn_of_weaknesses(bundle: &Bundle) {
     }
     let manifest = &bundle.manifest;
     let of_members = manifest.member_builders().into_iter().filter(|one| one.file != manifest.builder.file);
-    let reader = manifest.answers().map(|answers| &answers.reader);
+    let reader = manifest.answers().iter().map(|answers| &answers.reader);
     for component in [&manifest.builder, &manifest.destination].into_iter().chain(of_members).chain(reader) {
         if component.sha256.is_none() && component.is_in_bundle() {
             tracing::warn!(

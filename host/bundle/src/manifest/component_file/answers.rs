@@ -1,6 +1,6 @@
 //! The `[answers]` table of the manifest: which files are the partner's answers, and how they are opened and read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use waybill_rules::answers::{AnswerPattern, AnswerResult, TieBy};
@@ -17,9 +17,13 @@ pub const EVERY_OTHER_WORD: &str = "*";
 const DAY_SECONDS: u64 = 86_400;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a term that is agreed by itself")]
 pub struct AnswerTerms {
     pub reader: ComponentFile,
     pub name: AnswerPattern,
+    /// The route of an API that gives the answers. Their names then begin with it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub route: Option<String>,
     pub period_seconds: u64,
     pub every_seconds: u64,
     /// How long a file must stay unchanged before it is fetched. It is in the digest only if it is set.
@@ -34,6 +38,15 @@ pub struct AnswerTerms {
     pub accepts_unnamed_rows: bool,
     /// The partner's words in upper case. They add to the reader's, and take precedence.
     pub meanings: BTreeMap<String, AnswerResult>,
+    /// Those of the words for an acceptance that a person must look at.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub notices: BTreeSet<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub accepts_by_silence: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub quotes_labels: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub reads_returns: bool,
     pub unpack: Option<Packing>,
     /// The name of the file with the partner's public keys.
     pub signed_by: Option<String>,
@@ -56,6 +69,11 @@ impl AnswerTerms {
         self.most_mib << 20
     }
 
+    /// The name of the built-in reader, or of the component's file.
+    pub fn reader_name(&self) -> &str {
+        self.reader.builtin().map_or(self.reader.file.as_str(), |builtin| builtin.name)
+    }
+
     pub fn ways_to_tie(&self) -> &[TieBy] {
         self.tie_by.as_deref().unwrap_or(&TieBy::ALL)
     }
@@ -67,7 +85,8 @@ pub(crate) struct WrittenAnswers {
     builtin: Option<String>,
     file: Option<String>,
     sha256: Option<Sha256>,
-    name: String,
+    name: Option<String>,
+    route: Option<String>,
     period_seconds: u64,
     every_seconds: Option<u64>,
     unchanged_seconds: Option<u64>,
@@ -77,10 +96,16 @@ pub(crate) struct WrittenAnswers {
     tie_by: Option<Vec<TieBy>>,
     query: Option<String>,
     unnamed_rows: Option<String>,
+    silence: Option<String>,
+    rows_by: Option<RowsBy>,
+    #[serde(default)]
+    returns: bool,
     #[serde(default)]
     received: Vec<String>,
     #[serde(default)]
     accepted: Vec<String>,
+    #[serde(default)]
+    accepted_with_notice: Vec<String>,
     #[serde(default)]
     partly_accepted: Vec<String>,
     #[serde(default)]
@@ -91,19 +116,32 @@ pub(crate) struct WrittenAnswers {
     options: BTreeMap<String, String>,
 }
 
+#[derive(Deserialize, PartialEq)]
+#[serde(rename_all = "lowercase")]
+enum RowsBy {
+    Key,
+    Label,
+}
+
 /// A key of the table, and what is wrong with it.
 type KeyFault = (&'static str, String);
 
 impl WrittenAnswers {
-    pub fn check(mut self, document: &Document<'_>) -> Result<AnswerTerms, DocumentError> {
+    /// `at` is its position among the readers.
+    pub fn check(mut self, at: &str, document: &Document<'_>) -> Result<AnswerTerms, DocumentError> {
         let component = WrittenComponent { builtin: self.builtin.take(), file: self.file.take(), sha256: self.sha256 };
-        let reader = component.check(World::Answers, &["answers"], document)?;
-        self.terms(reader).map_err(|(key, what)| document.fault(&["answers", key], what))
+        let reader = component.check(World::Answers, &["answers", at], document)?;
+        self.terms(reader).map_err(|(key, what)| document.fault(&["answers", at, key], what))
     }
 
     fn terms(self, reader: ComponentFile) -> Result<AnswerTerms, KeyFault> {
-        let name = AnswerPattern::parse(&self.name)
-            .map_err(|error| ("name", format!("the answers' name {:?} cannot be used: {error}", self.name)))?;
+        let name = match (&self.name, &self.route) {
+            (Some(name), None) => name.clone(),
+            (None, Some(route)) => format!("{route}/*"),
+            _ => return Err(("name", "set either `name`, for files in a folder, or `route`, for the result of an API".to_owned())),
+        };
+        let name = AnswerPattern::parse(&name)
+            .map_err(|error| ("name", format!("the answers' name {name:?} cannot be used: {error}")))?;
         match (&self.tie_by, name.quotes()) {
             (Some(ways), _) if ways.is_empty() => {
                 let what = "with an empty `tie_by`, no answer could be tied to a delivery; name what the partner quotes, or leave it out";
@@ -122,6 +160,10 @@ impl WrittenAnswers {
             let what = "`unnamed_rows` can only be \"accepted\", for a partner that lists nothing but its refusals; otherwise leave it out";
             return Err(("unnamed_rows", what.to_owned()));
         }
+        if self.silence.as_ref().is_some_and(|word| word != "accepted") {
+            let what = "`silence` can only be \"accepted\", for a partner that writes only when something is wrong; otherwise leave it out";
+            return Err(("silence", what.to_owned()));
+        }
         let keep_seconds = KeepingRules::seconds_of(self.keep.as_deref().unwrap_or("90d"))
             .map_err(|_| ("keep", "`keep` must be a duration of up to ten years, such as \"90d\"".to_owned()))?;
         Ok(AnswerTerms {
@@ -137,6 +179,11 @@ impl WrittenAnswers {
             most_mib: within("most_mib", self.most_mib.unwrap_or(256), 4096)?,
             read_seconds: within("read_seconds", self.read_seconds.unwrap_or(600), 3600)?,
             meanings: self.meanings()?,
+            notices: self.accepted_with_notice.iter().map(|word| word.trim().to_uppercase()).collect(),
+            accepts_by_silence: self.silence.is_some(),
+            quotes_labels: self.rows_by == Some(RowsBy::Label),
+            reads_returns: self.returns,
+            route: self.route,
             tie_by: self.tie_by,
             query: self.query,
             accepts_unnamed_rows: self.unnamed_rows.is_some(),
@@ -149,28 +196,31 @@ impl WrittenAnswers {
 
     fn meanings(&self) -> Result<BTreeMap<String, AnswerResult>, KeyFault> {
         let mut meanings = BTreeMap::new();
-        for (result, words) in [
-            (AnswerResult::Received, &self.received),
-            (AnswerResult::Accepted, &self.accepted),
-            (AnswerResult::PartlyAccepted, &self.partly_accepted),
-            (AnswerResult::Refused, &self.refused),
+        for (key, result, words) in [
+            ("received", AnswerResult::Received, &self.received),
+            ("accepted", AnswerResult::Accepted, &self.accepted),
+            ("accepted_with_notice", AnswerResult::Accepted, &self.accepted_with_notice),
+            ("partly_accepted", AnswerResult::PartlyAccepted, &self.partly_accepted),
+            ("refused", AnswerResult::Refused, &self.refused),
         ] {
-            let key = result.code();
             for word in words.iter().map(|word| word.trim()) {
                 if word.is_empty() {
                     return Err((key, format!("`{key}` has an empty word; remove it")));
                 }
                 if word == EVERY_OTHER_WORD && result == AnswerResult::Accepted {
-                    let what = "with \"*\" under `accepted`, a word that nobody knows would count as an acceptance; list the words one by one";
-                    return Err((key, what.to_owned()));
+                    let what = format!(
+                        "with \"*\" under `{key}`, a word that nobody knows would count as an acceptance; list the words one by one"
+                    );
+                    return Err((key, what));
                 }
-                if let Some(other) = meanings.insert(word.to_uppercase(), result).filter(|other| *other != result) {
-                    let other = other.code();
+                if let Some((other, _)) = meanings.insert(word.to_uppercase(), (key, result))
+                    && other != key
+                {
                     return Err((key, format!("the word {word:?} is under both `{other}` and `{key}`; keep one")));
                 }
             }
         }
-        Ok(meanings)
+        Ok(meanings.into_iter().map(|(word, (_, result))| (word, result)).collect())
     }
 }
 

@@ -1,0 +1,46 @@
+//! Which of several readers a file belongs to. A host and `waybill plugin test` decide that in the same way.
+
+use super::AnswerPattern;
+
+/// The positions of the readers that try a file. If its name fits none, as that of a sample may, all of them do.
+pub fn readers_to_try<'a>(
+    names: impl Iterator<Item = &'a AnswerPattern>,
+    fits: impl Fn(&AnswerPattern) -> bool,
+) -> Vec<usize> {
+    let fitting: Vec<bool> = names.map(fits).collect();
+    let fits_none = !fitting.contains(&true);
+    fitting.into_iter().enumerate().filter(|(_, fits)| *fits || fits_none).map(|(index, _)| index).collect()
+}
+
+/// What the readers that have tried a file so far have made of it.
+#[derive(Debug, Default)]
+pub struct ReaderChoice {
+    tries: usize,
+    /// Each reader that could not read it, and why.
+    failures: Vec<(String, String)>,
+}
+
+impl ReaderChoice {
+    /// Notes whether a reader took the file for an answer, or why it failed. Returns true if the file is this reader's.
+    ///
+    /// A lenient reader must not hide another's failure. So a file belongs to the reader that has found something in it,
+    /// even if that then fails, and after a failure an answer without findings counts for nothing.
+    pub fn takes(&mut self, reader: &str, is_answer: Result<bool, &str>, has_findings: bool) -> bool {
+        self.tries += 1;
+        if has_findings || (is_answer == Ok(true) && self.failures.is_empty()) {
+            return true;
+        }
+        self.failures.extend(is_answer.err().map(|why| (reader.to_owned(), why.to_owned())));
+        false
+    }
+
+    /// Why a file that no reader has taken is unreadable. `None` if it is another kind of message to all of them.
+    pub fn why_unreadable(&self) -> Option<String> {
+        let (_, first) = self.failures.first()?;
+        if self.failures.iter().filter(|(_, why)| why == first).count() == self.tries {
+            return Some(first.clone());
+        }
+        let each = self.failures.iter().map(|(reader, why)| format!("With {reader}, {}.", why.trim_end_matches('.')));
+        Some(each.collect::<Vec<_>>().join(" "))
+    }
+}

@@ -1,0 +1,61 @@
+//! The notices that `waybill answer show` and `waybill job answers` list.
+
+use serde::Serialize;
+use waybill_api::requests::answers::ListNotices;
+use waybill_api::requests::fields::Page;
+use waybill_operations::answers::notice_in_words;
+use waybill_operations::words::bounded;
+use waybill_operations::{OperationError, RefusalKind, command_line};
+use waybill_store::answers::notices::AnswerNotice;
+
+use super::arguments::{By, Tenant, UsageError};
+use super::backend::Backend;
+
+/// The notices of one answer, or why the caller cannot see them.
+#[derive(Serialize)]
+pub(super) struct NoticeList {
+    answer: String,
+    part: Option<u32>,
+    #[serde(flatten)]
+    page: Option<Page<AnswerNotice>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    not_shown: Option<String>,
+}
+
+impl NoticeList {
+    pub async fn read(backend: &Backend, tenant: &Tenant, by: &By, request: ListNotices) -> anyhow::Result<Self> {
+        let (answer, part) = (request.answer.clone(), request.part);
+        Ok(match Box::pin(backend.ask(tenant, Some(by), request)).await {
+            Ok(page) => Self { answer, part, page: Some(page), not_shown: None },
+            Err(error) => Self { answer, part, page: None, not_shown: Some(why_not_shown(error)?) },
+        })
+    }
+
+    pub fn in_words(&self) -> String {
+        let Some(Page { items, next, .. }) = &self.page else {
+            return format!("The notices are not shown, because {}.", self.not_shown.as_deref().unwrap_or_default());
+        };
+        let lines = items.iter().map(|notice| {
+            let (subject, says) = notice_in_words(notice);
+            let of = notice.delivery_key.as_ref().filter(|_| self.part.is_none()).map(|key| format!(" of {key}"));
+            let reason = notice.reason.as_ref().map(|reason| format!(": {}", bounded(reason, 400)));
+            format!("  {}{}  {says}{}", bounded(&subject, 400), of.unwrap_or_default(), reason.unwrap_or_default())
+        });
+        let more = next.as_ref().map(|next| match self.part {
+            None => format!("There are more notices. Add --cursor {next}"),
+            Some(_) => format!("There are more notices. `waybill answer show {}` lists them.", self.answer),
+        });
+        lines.chain(more).fold("Notices:".to_owned(), |lines, line| lines + "\n" + &line)
+    }
+}
+
+/// The answers are worth showing also to somebody who may not see the rows, or has given no name for the audit.
+pub(super) fn why_not_shown(error: anyhow::Error) -> anyhow::Result<String> {
+    match (error.downcast_ref(), error.downcast_ref()) {
+        (Some(OperationError::Refused(refusal)), _) if refusal.kind == RefusalKind::Forbidden => {
+            Ok(command_line::message(&refusal.message))
+        }
+        (_, Some(UsageError(why))) => Ok(why.clone()),
+        _ => Err(error),
+    }
+}
