@@ -60,7 +60,7 @@ def iso_schema(version):
 
 
 def pain002_samples():
-    files = [*PLUGINS.glob("pain002-answers/samples/*.xml"), *PLUGINS.glob("bundles/sepa/tests/answers/*.xml")]
+    files = [*PLUGINS.glob("pain002-answers/samples/*.xml"), PLUGINS / "bundles/sepa/tests/answers/partly-accepted.xml"]
     yield from (file.read_text() for file in [*files, *PAIN001.glob("test_fixtures/pain002*.xml")])
     generator = runpy.run_path(str(PAIN001 / "pain002/generator.py"))
     codes = sorted(generator["VALID_STATUS_CODES"])

@@ -68,7 +68,7 @@ impl Advice {
                 open.key = Some(segment.word(2)?);
             }
             ("TED" | "NTE" | "RED", Some(open), _) if open.errors.len() < MOST_ERRORS => {
-                open.errors.push(segment.whole.clone())
+                open.errors.push(segment.whole.clone());
             }
             _ => {}
         }

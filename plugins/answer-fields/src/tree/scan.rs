@@ -159,7 +159,7 @@ impl Collector<'_> {
             }
             Token::Literal(word) if wants_text => self.text.add_literal(word.clone()),
             Token::Escaped(word) if wants_text => {
-                self.text.add_escaped(word.bytes(), word.span().at + word.bytes().len() as u64)
+                self.text.add_escaped(word.bytes(), word.span().at + word.bytes().len() as u64);
             }
             Token::Null(name) => self.value.is_null |= self.path.lacks(1, depth) && self.path.is_next(name, depth),
             Token::Literal(_) | Token::Escaped(_) | Token::EmptyList(_) => {}

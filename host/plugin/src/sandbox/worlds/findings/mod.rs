@@ -255,7 +255,9 @@ impl Reading {
     }
 
     async fn number(&mut self, span: Span, escaping: Escaping, what: &str) -> Result<u64, Refusal> {
-        self.word(span, escaping, what).await?.parse::<u32>().map(u64::from).map_err(|_| {
+        let word = self.word(span, escaping, what).await?;
+        // Some programs write every number as a float.
+        word.strip_suffix(".0").unwrap_or(&word).parse::<u32>().map(u64::from).map_err(|_| {
             let at = span.at;
             Refusal::Invalid(format!(
                 "the word for {what} at byte {at} is no whole number; ask the partner, or check the reader's settings"
