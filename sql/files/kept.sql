@@ -78,6 +78,8 @@ BEGIN
       AND (one).scope = (SELECT scope FROM public.export_jobs WHERE id = coalesce((one).replaces_job_id, (one).id))
       -- Its rows may be in another file by now.
       AND NOT EXISTS (SELECT FROM public.row_files WHERE upload_id = kept.upload_id AND public.obstacle_of_rows(batch_id, positions, (one).resends IS NOT NULL) IS NOT NULL)
+      -- A run that is called canceled has sent nothing, and never will.
+      AND ((one).piece_of IS NULL OR NOT EXISTS (SELECT FROM public.jobs_of_set((one).piece_of) WHERE (job).status IN ('Canceled', 'Stopped')))
       -- The file or its name may be what failed. A set and a resend have no other file to send.
       AND ((one).failure_reason IS DISTINCT FROM 'BuildFailed' OR (one).resends IS NOT NULL OR public.set_of(one) IS NOT NULL);
 END $$;
@@ -86,7 +88,8 @@ COMMENT ON FUNCTION file_for_replacement IS 'The kept file that a replacement of
 CREATE FUNCTION discard_kept_file() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    IF OLD.resends IS NOT NULL OR set_of(OLD) IS NOT NULL THEN
+    IF coalesce(OLD.resends, OLD.piece_of, set_of(OLD)) IS NOT NULL
+       OR (SELECT last_piece FROM deliveries WHERE tenant_id = OLD.tenant_id AND delivery_key = OLD.delivery_key) IS NOT NULL THEN
         RAISE EXCEPTION 'job % sends a file that was built before, so its terms cannot change', OLD.id USING ERRCODE = 'WB004';
     ELSIF (NEW.scope, NEW.destination_id) <> (OLD.scope, OLD.destination_id) THEN
         IF OLD.destination_id <> NEW.destination_id

@@ -83,14 +83,29 @@ REVOKE ALL ON FUNCTION set_given_up_by FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION set_given_up_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
+CREATE FUNCTION cancel_part(job export_jobs, person text, why text) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    request uuid := gen_random_uuid();
+BEGIN
+    INSERT INTO public.cancellation_requests (tenant_id, id, job_id, requested_by, reason, outcome, found_status, found_attempt_id,
+                                              found_attempt_count, found_delivery_authorized_at)
+    VALUES (job.tenant_id, request, job.id, person, why,
+            CASE job.status WHEN 'Queued' THEN 'CanceledWhileQueued' WHEN 'Running' THEN 'StopRequested' ELSE 'AlreadyEnded' END,
+            job.status, job.attempt_id, job.attempt_count, job.delivery_authorized_at);
+    IF job.status = 'Queued' THEN
+        UPDATE public.export_jobs SET status = 'Canceled', cancellation_request_id = request WHERE id = job.id;
+    ELSIF job.status = 'Running' THEN
+        UPDATE public.export_jobs SET stop_request_id = request WHERE id = job.id;
+    END IF;
+END $$;
+COMMENT ON FUNCTION cancel_part IS 'Cancels a member with its set, or a piece with its run. The caller holds the job''s lock.';
+
 CREATE FUNCTION cancel_members(named uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
     of_set uuid := (SELECT public.set_of(one) FROM public.export_jobs AS one WHERE id = named AND member_of IS NULL);
-    member public.export_jobs;
-    request uuid;
 BEGIN
     IF of_set IS NULL THEN
-        RETURN 'Done';
+        RETURN public.cancel_pieces(named, person, why);
     END IF;
     -- Cutoff 2 of a member waits for these locks, or the next statement sees it.
     PERFORM FROM public.export_jobs WHERE member_of = of_set ORDER BY id FOR NO KEY UPDATE;
@@ -100,15 +115,8 @@ BEGIN
     ELSIF EXISTS (SELECT FROM public.export_jobs AS one WHERE member_of = of_set AND public.job_is_held(one)) THEN
         RETURN 'HistoryUnknown';
     END IF;
-    FOR member IN SELECT * FROM public.export_jobs WHERE member_of = of_set AND status IN ('Queued', 'Running') AND stop_request_id IS NULL LOOP
-        request := gen_random_uuid();
-        INSERT INTO public.cancellation_requests (tenant_id, id, job_id, requested_by, reason, outcome, found_status, found_attempt_id, found_attempt_count)
-        VALUES (member.tenant_id, request, member.id, person, why,
-                CASE member.status WHEN 'Queued' THEN 'CanceledWhileQueued' ELSE 'StopRequested' END,
-                member.status, member.attempt_id, member.attempt_count);
-        UPDATE public.export_jobs SET status = 'Canceled', cancellation_request_id = request WHERE id = member.id AND status = 'Queued';
-        UPDATE public.export_jobs SET stop_request_id = request WHERE id = member.id AND status = 'Running';
-    END LOOP;
+    PERFORM public.cancel_part(member, person, why) FROM public.export_jobs AS member
+    WHERE member_of = of_set AND status IN ('Queued', 'Running') AND stop_request_id IS NULL;
     RETURN 'Done';
 END $$;
 COMMENT ON FUNCTION cancel_members IS 'Cancels all members of a set, or none. The caller holds the lock of the set''s own job.';
@@ -127,13 +135,16 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     of_set uuid := set_of(NEW);
 BEGIN
+    IF NEW.piece_of IS NOT NULL THEN
+        PERFORM end_piece(NEW, OLD.status);
+    END IF;
     -- A job that returns to the queue has its own wake-up, with its own delay. The set's job returns once it has built the files.
     IF of_set IS NOT NULL AND (NEW.status <> 'Queued' OR (NEW.member_of IS NULL AND NOT set_has_begun(of_set))) THEN
         PERFORM wake_set(of_set);
     END IF;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION advance_set IS 'Lets a set go on when one of its jobs ends.';
+COMMENT ON FUNCTION advance_set IS 'Lets a set or a run go on when one of its jobs ends.';
 
 CREATE TRIGGER advance_set AFTER UPDATE OF status ON export_jobs FOR EACH ROW
     WHEN (NEW.status <> OLD.status AND NEW.status NOT IN ('Running', 'Delivering')) EXECUTE FUNCTION advance_set();

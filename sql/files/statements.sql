@@ -55,7 +55,7 @@ BEGIN
         SELECT totals_of(senders_of(one))
         FROM (SELECT one FROM export_jobs AS one
               WHERE destination_id = own.destination_id AND status = 'Completed' AND member_of IS NULL AND resends IS NULL
-                AND NOT delivery_forgotten AND delivery_key <> own.delivery_key
+                AND NOT delivery_forgotten AND completed_by_pieces IS NULL AND delivery_key <> own.delivery_key
                 -- One file of a set cannot be compared with whole sets.
                 AND own.member_of IS NULL
               ORDER BY created_at DESC, id DESC LIMIT most) AS last));
@@ -76,7 +76,7 @@ BEGIN
         FROM export_jobs AS other
         WHERE other.tenant_id = one.tenant_id AND other.delivery_key = one.delivery_key
           AND (other.status IN ('Completed', 'OutcomeUnknown', 'Delivering') OR (other.status = 'Failed' AND fate_of_rows(other) = 'in_doubt'))) AS key
-    WHERE one.destination_id = destination AND one.created_at < before
+    WHERE one.destination_id = destination AND one.created_at < before AND one.completed_by_pieces IS NULL
       AND time_of_leaving(one) >= since AND time_of_leaving(one) < before AND key.first = one.id;
 END $$;
 COMMENT ON FUNCTION files_that_left IS 'The files that have reached a destination in this time, or may have.';

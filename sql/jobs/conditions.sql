@@ -11,6 +11,8 @@ BEGIN
             'deadline_missed', key.deadline_missed,
             'is_asked_to_wait', destination.asked_wait_until > clock_timestamp(),
             'rows', job.row_count,
+            'piece_of', job.piece_of,
+            'pieces', CASE WHEN key.last_piece IS NOT NULL THEN public.describe_pieces(job) END,
             'upload', public.describe_upload(key.upload_id),
             'keeping', coalesce((destination.rules -> 'keeping') || key.carried_rules, destination.rules -> 'keeping', key.carried_rules),
             'keyed', public.row_conditions(job, destination.rules),

@@ -11,6 +11,8 @@ DECLARE
         WHEN job.overwrite_agreement_ref IS NOT NULL AND job.replaces_job_id IS NULL THEN 'overwrite'
         WHEN job.cannot_upload_statement IS NOT NULL AND (job.replaces_job_id IS NULL OR job.cannot_upload_statement = '') THEN 'cannot_upload'
         WHEN job.version < 1 OR job.attempt_count < 0 OR job.sweep_count < 0 OR job.row_count < 0 THEN 'counts'
+        WHEN job.completed_by_pieces THEN
+            CASE WHEN job.status <> 'Completed' OR num_nonnulls(job.attempt_id, job.lease_expires_at, job.delivery_authorized_at) > 0 THEN 'pieces' END
         -- An attempt owns the row exactly while it works; a terminal state keeps its id for audit.
         WHEN (job.status IN ('Running', 'Delivering')) <> (job.lease_expires_at IS NOT NULL) THEN 'lease'
         WHEN CASE WHEN job.status IN ('Queued', 'Canceled', 'Rejected') THEN job.attempt_id IS NOT NULL OR job.claimed_by IS NOT NULL
@@ -61,7 +63,7 @@ END $$;
 COMMENT ON FUNCTION guard_export_jobs_insert IS 'Refuses a new job that the login may not create.';
 
 CREATE TRIGGER guard_insert BEFORE INSERT ON export_jobs FOR EACH ROW
-    WHEN (NEW.standing_order_id IS NULL AND NEW.occurrence IS NULL AND NEW.member_of IS NULL AND NEW.resends IS NULL)
+    WHEN (NEW.standing_order_id IS NULL AND NEW.occurrence IS NULL AND NEW.member_of IS NULL AND NEW.resends IS NULL AND NEW.piece_of IS NULL)
     EXECUTE FUNCTION guard_export_jobs_insert();
 
 CREATE FUNCTION guard_export_jobs_update() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -131,7 +133,8 @@ END $$;
 COMMENT ON FUNCTION guard_export_jobs_update IS 'Refuses edges that the login may not take, and changes of what never changes.';
 
 CREATE TRIGGER guard_update BEFORE UPDATE ON export_jobs
-    FOR EACH ROW WHEN (NEW.delivery_forgotten = OLD.delivery_forgotten AND NEW.purged_at IS NULL)
+    FOR EACH ROW WHEN (NEW.delivery_forgotten = OLD.delivery_forgotten AND NEW.purged_at IS NULL
+                       AND (NEW.completed_by_pieces IS NULL OR OLD.completed_by_pieces IS NOT NULL))
     EXECUTE FUNCTION guard_export_jobs_update();
 
 CREATE FUNCTION guard_export_attempt_events() RETURNS trigger LANGUAGE plpgsql AS $$

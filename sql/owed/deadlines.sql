@@ -9,6 +9,7 @@ BEGIN
         UPDATE deliveries AS key
         SET deadline_missed = is_owed(key) OR EXISTS (
             SELECT FROM export_jobs WHERE tenant_id = key.tenant_id AND delivery_key = key.delivery_key AND publish_intended_at > key.deadline)
+            OR (key.last_piece IS NOT NULL AND (SELECT max(publish_intended_at) FROM export_jobs WHERE piece_of = key.original_job_id) > key.deadline) IS TRUE
         FROM export_jobs AS original
         WHERE original.id = key.original_job_id AND (key.tenant_id, key.delivery_key) IN (
             SELECT tenant_id, delivery_key FROM deliveries WHERE deadline <= statement_timestamp() AND deadline_missed IS NULL
@@ -56,7 +57,7 @@ LANGUAGE sql STABLE AS $$
           SELECT one.* FROM public.deliveries JOIN public.export_jobs AS one ON one.id = original_job_id
           WHERE deliveries.tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND deadline = due
             AND destination_id = destination) AS job
-    WHERE replaces_job_id IS NULL AND member_of IS NULL AND resends IS NULL AND status NOT IN ('Canceled', 'Stopped')
+    WHERE replaces_job_id IS NULL AND member_of IS NULL AND piece_of IS NULL AND resends IS NULL AND status NOT IN ('Canceled', 'Stopped')
       -- A job that was due before this time began is an earlier file.
       AND NOT EXISTS (SELECT FROM public.deliveries
                       WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND deadline <= later_than)

@@ -75,6 +75,10 @@ BEGIN
                       THEN 'rejected' ELSE 'nothing_to_send' END;
     ELSIF is_dismissed THEN
         state := 'dismissed';
+    ELSIF delivery.last_piece IS NOT NULL AND own.status IN ('Failed', 'Rejected')
+          AND (own.rejection ->> 'code' = 'pieces_incomplete' OR NOT is_owed(delivery)) THEN
+        -- Each missing piece was given up, or is a problem of its own.
+        state := 'dismissed';
     ELSIF (own.status IN ('Canceled', 'Stopped') OR NOT is_owed(delivery)) AND NOT set_has_begun(delivery.original_job_id) THEN
         state := 'canceled';
     ELSIF own.resends IS NOT NULL AND own.publish_intended_at IS NULL AND NOT set_has_begun(delivery.original_job_id)
@@ -102,6 +106,11 @@ DECLARE
 BEGIN
     state := state_with_rows(tenant, key, file.state, file.job);
     job := file.job;
+    IF (state = 'failed' AND is_left_to_its_run(job))
+       OR (state IN ('dismissed', 'canceled') AND (SELECT pieces_owe_rows(original_job_id) FROM deliveries
+                                                   WHERE tenant_id = tenant AND delivery_key = key AND last_piece IS NOT NULL)) THEN
+        state := 'rows_to_follow';
+    END IF;
     is_late := file.is_late AND state = file.state;
     IF state <> file.state AND caller_is_0_3_0() THEN
         -- With these states, such a host neither announces the problem nor closes it.
@@ -142,12 +151,12 @@ BEGIN
             SELECT * FROM public.export_jobs WHERE destination_id = chosen.id AND created_at >= since AND created_at < before OFFSET 0) AS own
         WHERE own.tenant_id = tenant),
     original AS (
-        SELECT one.id, one.destination_id, one.delivery_key, one.status, one.created_at AS due
+        SELECT one.id, one.destination_id, one.delivery_key, one.status, one.completed_by_pieces, one.created_at AS due
         FROM created AS one
-        WHERE one.occurrence IS NULL AND one.not_before IS NULL AND one.replaces_job_id IS NULL AND one.member_of IS NULL
+        WHERE one.occurrence IS NULL AND one.not_before IS NULL AND one.replaces_job_id IS NULL AND one.member_of IS NULL AND one.piece_of IS NULL
           AND (SELECT true FROM public.deliveries WHERE original_job_id = one.id AND deadline IS NOT NULL) IS NULL
         UNION ALL
-        SELECT one.id, one.destination_id, one.delivery_key, one.status, coalesce(one.occurrence, greatest(one.created_at, one.not_before))
+        SELECT one.id, one.destination_id, one.delivery_key, one.status, one.completed_by_pieces, coalesce(one.occurrence, greatest(one.created_at, one.not_before))
         FROM public.export_jobs AS one
         WHERE one.tenant_id = tenant AND (one.occurrence IS NOT NULL OR one.not_before IS NOT NULL) AND one.replaces_job_id IS NULL
           AND coalesce(one.occurrence, greatest(one.created_at, one.not_before)) >= since
@@ -155,13 +164,15 @@ BEGIN
           AND (one.occurrence IS NOT NULL
                OR (SELECT deadline FROM public.deliveries WHERE tenant_id = tenant AND delivery_key = one.delivery_key) IS NULL)
         UNION ALL
-        SELECT one.id, one.destination_id, one.delivery_key, one.status, delivery.deadline
+        SELECT one.id, one.destination_id, one.delivery_key, one.status, one.completed_by_pieces, delivery.deadline
         FROM public.deliveries AS delivery JOIN public.export_jobs AS one ON one.id = delivery.original_job_id
         WHERE delivery.tenant_id = tenant AND delivery.deadline >= since AND delivery.deadline < before AND one.occurrence IS NULL),
     -- Nothing has gone wrong with most deliveries, and then the state of their one job is that of the delivery.
     judged AS MATERIALIZED (
         SELECT original.*,
                CASE WHEN NOT EXISTS (SELECT FROM public.problems WHERE tenant_id = tenant AND delivery_key = original.delivery_key)
+                         AND original.completed_by_pieces IS NULL
+                         AND (original.status <> 'Queued' OR (SELECT true FROM public.export_jobs WHERE piece_of = original.id LIMIT 1) IS NULL)
                          AND original.id NOT IN (SELECT job_id FROM public.row_batches WHERE has_debts AND job_id IS NOT NULL)
                          AND (original.status <> 'Canceled' OR (SELECT true FROM public.row_batches WHERE job_id = original.id LIMIT 1) IS NULL)
                     THEN CASE original.status WHEN 'Completed' THEN 'delivered' WHEN 'Queued' THEN 'waiting' WHEN 'Canceled' THEN 'canceled' END
@@ -170,7 +181,7 @@ BEGIN
     SELECT destination_id, due, plain_state, delivery_key, id, NULL::uuid, NULL::bigint FROM judged WHERE plain_state IS NOT NULL
     UNION ALL
     SELECT destination_id, due, now.state, delivery_key, now.job, NULL, NULL
-    FROM (SELECT * FROM judged WHERE plain_state IS NULL) AS other, public.delivery_state(tenant, delivery_key) AS now
+    FROM (SELECT * FROM judged WHERE plain_state IS NULL) AS other, public.state_with_pieces(tenant, delivery_key) AS now
     UNION ALL
     SELECT missing.destination_id, missing.due_at, coalesce(missing.closed_as, 'missing'), NULL, NULL, missing.id, NULL
     FROM public.problems AS missing

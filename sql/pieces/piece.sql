@@ -39,6 +39,13 @@ END $$;
 COMMENT ON FUNCTION is_of_piece IS 'True of the batch of a piece. It keeps its entries when its rows return, because they lead to its debts.';
 REVOKE ALL ON FUNCTION is_of_piece FROM PUBLIC;
 
+CREATE FUNCTION is_queued_piece(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN coalesce((SELECT piece_of IS NOT NULL AND status = 'Queued' FROM public.export_jobs WHERE id = named), false);
+END $$;
+COMMENT ON FUNCTION is_queued_piece IS 'No row of such a job''s batch has arrived or returned. It only saves time, where thousands of pieces wait.';
+REVOKE ALL ON FUNCTION is_queued_piece FROM PUBLIC;
+
 CREATE FUNCTION debts_of_piece(batch row_batches) RETURNS TABLE (key uuid, why text, needs_person boolean, is_carried boolean)
 LANGUAGE plpgsql STABLE ROWS 10 AS $$
 BEGIN

@@ -68,13 +68,14 @@ DECLARE
     kept kept_files;
 BEGIN
     NEW.member_of := original.member_of;
+    NEW.piece_of := original.piece_of;
     NEW.resends := original.resends;
     SELECT * INTO kept FROM file_for_replacement(NEW.tenant_id, NEW.delivery_key) WHERE NOT NEW.builds_anew;
     IF (SELECT released_by FROM turns WHERE original_job_id = coalesce(of_set, NEW.replaces_job_id) FOR SHARE) IS NOT NULL
        OR (SELECT removed_at FROM uploads
            WHERE id = coalesce(kept.upload_id, (SELECT upload_id FROM deliveries WHERE tenant_id = NEW.tenant_id AND delivery_key = NEW.delivery_key))
            FOR SHARE) IS NOT NULL
-       OR (kept.job_id IS NULL AND coalesce(of_set, NEW.resends) IS NOT NULL)
+       OR (kept.job_id IS NULL AND coalesce(of_set, NEW.resends, NEW.piece_of) IS NOT NULL)
        OR (of_set IS NOT NULL AND set_has_ended(of_set)) THEN
         RETURN NULL;
     END IF;

@@ -66,7 +66,7 @@ BEGIN
                   WHERE key.tenant_id = failed.tenant_id AND key.delivery_key = failed.delivery_key AND removed_at IS NOT NULL)
           OR EXISTS (SELECT FROM turns
                      WHERE original_job_id = coalesce(failed.replaces_job_id, failed.id) AND released_by IS NOT NULL)
-          OR (coalesce(failed.resends, set_of(failed)) IS NOT NULL
+          OR (coalesce(failed.resends, failed.piece_of, set_of(failed)) IS NOT NULL
               AND (NOT EXISTS (SELECT FROM file_for_replacement(failed.tenant_id, failed.delivery_key)) OR set_has_ended(set_of(failed)))) THEN
         verdict := 'not_replaceable';
     ELSIF failed.publish_intended_at IS NOT NULL OR failed.failure_reason NOT IN ('AttemptsExhausted', 'NotDelivered') THEN

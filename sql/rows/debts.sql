@@ -166,8 +166,8 @@ REVOKE ALL ON FUNCTION batches_of_delivery FROM PUBLIC;
 CREATE FUNCTION rows_owed_by(batch row_batches) RETURNS TABLE (key uuid, why text, needs_person boolean, is_carried boolean, is_surplus boolean)
 LANGUAGE sql STABLE AS $$
     SELECT key, CASE WHEN is_missing THEN 'missing' ELSE why END, needs_person,
-           coalesce(carried_by = ANY (ARRAY(SELECT id FROM public.row_batches AS other WHERE record_id = batch.record_id AND is_open AND id <> batch.id
-                                              AND isempty(public.returning_rows(other)))), false),
+           coalesce(carried_by <@ (SELECT range_agg(int8range(id, id + 1)) FROM public.row_batches AS other
+                                   WHERE record_id = batch.record_id AND is_open AND id <> batch.id AND isempty(public.returning_rows(other))), false),
            is_surplus AND batch_id = batch.id AND NOT needs_person
     FROM public.debts_in(batch.record_id)
     WHERE (SELECT NOT public.is_of_piece(batch)) AND batch_id <= batch.id AND upper(owed_by) > batch.id AND owed_by @> batch.id

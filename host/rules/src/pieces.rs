@@ -8,7 +8,7 @@ use uuid::Uuid;
 use crate::text::grouped;
 
 /// The most pieces of one build. A cancellation ends them all in one statement.
-pub const MOST_PIECES: usize = 20_000;
+pub const MOST_PIECES: usize = 10_000;
 /// The most rows of one piece, which one statement gives to it.
 pub const MOST_ROWS: u64 = 250_000;
 

@@ -17,6 +17,12 @@ const NAME: usize = 200;
 /// The most words that are quoted from a person.
 const QUOTED_WORDS: usize = 20;
 
+/// What an API has replied about the job, if anything.
+pub(super) fn reply_fields(conditions: &Conditions) -> Option<String> {
+    let fields = &conditions.reply_fields;
+    (!fields.is_empty()).then(|| bounded(&waybill_rules::api::fields_in_words(fields), 2 * NAME))
+}
+
 /// Sentences about the approval, the reference and the upload's own name, and about the other deliveries of the same file.
 pub(super) fn remarks(conditions: &Conditions) -> Vec<String> {
     let approver = conditions.kept.as_ref().and_then(|kept| kept.approved_by.as_ref());
@@ -24,6 +30,8 @@ pub(super) fn remarks(conditions: &Conditions) -> Vec<String> {
     let issuer = conditions.kept.as_ref().and_then(|kept| kept.token_issued_by.as_ref());
     remarks.extend(issuer.map(|author| format!("Their token came from the job's author {}.", bounded(author, NAME))));
     remarks.extend(conditions.reference.iter().map(|word| format!("Its reference is {}.", bounded(word, NAME))));
+    remarks.extend(reply_fields(conditions).map(|fields| format!("The partner's API gave it the {fields}.")));
+    remarks.extend(conditions.open_result.map(|id| format!("Its result needs a person: see `waybill answer show {id}`.")));
     let uploaded = conditions.upload.as_ref().and_then(|upload| upload.name.as_ref());
     remarks.extend(uploaded.map(|name| format!("It was uploaded as {}.", bounded(name, NAME))));
     remarks.extend(conditions.resends.iter().map(|first| {

@@ -8,7 +8,8 @@
 //!   `trigger`: the files that the partner waits for; `later_looks`: when their server is checked again; `family`: the other jobs
 //!   of the key; `delivery`: the state of the key as a whole
 //! - `held`: a job after a restore; `adoption`: a job that failed on a file that we do not know
-//! - `kept_file`: approvals and resends; `file_set`: a delivery with several files; `rows`: a query with a `row_key`
+//! - `kept_file`: approvals and resends; `file_set`: a delivery with several files; `pieces`: a run;
+//!   `rows`: a query with a `row_key`
 //! - `partly_accepted`: a file of which the partner has refused some rows
 //! - `step`: a possible step, with its condition and consequence; `plain_text`: the layout for a terminal
 //!
@@ -35,6 +36,7 @@ mod later_looks;
 mod next;
 pub(crate) mod partly_accepted;
 mod partner_side;
+pub(crate) mod pieces;
 mod plain_text;
 pub(crate) mod purged;
 mod queue_reason;
@@ -54,6 +56,7 @@ pub use cause::{cause, cause_without_values};
 pub(crate) use conditions::awaits_approval;
 pub(crate) use delivery::older_over_newer;
 pub use delivery::{Delivery, DeliveryState};
+pub(crate) use evidence::needs_cleanup;
 pub(crate) use family::Family;
 pub(crate) use next::in_the_way;
 pub use partner_side::{AnswerKind, Awaited, PartnerAnswer, PartnerSide, SeenKind};
@@ -262,7 +265,9 @@ impl Record {
             .filter(|_| matches!(job.status, Status::Completed | Status::OutcomeUnknown));
         match sending.zip(to_the_partner.strip_suffix('"')) {
             Some((sending, words)) => {
-                format!("{words} {}\"", sending.sentence("your", &self.zone, self.conditions.now))
+                let fields = kept_file::reply_fields(&self.conditions).filter(|_| job.id == self.job.id);
+                let fields = fields.map(|fields| format!(" Your API gave it the {fields}.")).unwrap_or_default();
+                format!("{words} {}{fields}\"", sending.sentence("your", &self.zone, self.conditions.now))
             }
             None => to_the_partner,
         }
@@ -280,12 +285,15 @@ impl Record {
         if self.held {
             return held::STATUS.to_owned();
         }
+        if let Some(status) = self.status_of_run() {
+            return status;
+        }
         let because = status_text::because(self.family.events(self.job.id));
         let mut status = status_text::status(&self.job, because.as_deref(), &self.queue_reason(), &self.partner);
         if let Some(set) = file_set::incomplete(&self.conditions) {
             status = format!("{} Of the last file: {status}", set.progress());
         }
-        let standing = self.partner.standing.as_ref().filter(|standing| standing.result.is_some());
+        let standing = self.partner.standing.as_ref().filter(|standing| standing.has_news());
         (standing.map(standing::sentences).into_iter())
             .chain(conditions::remarks(&self.job, &self.conditions))
             .chain(kept_file::comparison(&self.job, &self.family))
@@ -398,7 +406,7 @@ impl Story {
         let (mut story, of_rows) = (Self::of_all_files(record), rows::notes(record));
         story.status = of_rows.iter().fold(story.status, |text, note| text + " " + note);
         story.notes.extend(of_rows);
-        story
+        pieces::tell_run(record, story)
     }
 
     fn of_all_files(record: &Record) -> Self {
@@ -486,14 +494,4 @@ impl Story {
             next: next.into_iter().map(Into::into).collect(),
         }
     }
-}
-
-/// True if the latest look may have left a temporary file that the contract lets a host remove.
-pub(crate) fn needs_cleanup(job: &Job, events: &[AttemptEvent]) -> bool {
-    let latest = events
-        .iter()
-        .rev()
-        .find_map(|event| evidence::evidence(event)?.look().filter(|look| look.temporary.is_some()).cloned());
-    evidence::contract(job, events).is_some_and(|contract| contract.may_remove_temporaries)
-        && latest.is_none_or(|look| look.may_show_a_leftover())
 }

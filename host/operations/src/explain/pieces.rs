@@ -50,7 +50,9 @@ impl Record {
 
     pub(super) fn status_of_run(&self) -> Option<String> {
         let pieces = self.conditions.pieces.as_ref()?;
-        Some(self.notes_of_run(pieces).iter().fold(pieces.progress(), |text, note| text + " " + note))
+        // The wait was read later, and it decides whether a person is called.
+        let progress = self.wait().filter(|wait| wait.code == "pieces").map_or_else(|| pieces.progress(), |wait| wait.sentence.clone());
+        Some(self.notes_of_run(pieces).iter().fold(progress, |text, note| text + " " + note))
     }
 
     fn notes_of_run(&self, pieces: &Pieces) -> Vec<String> {

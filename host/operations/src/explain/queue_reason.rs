@@ -61,6 +61,7 @@ pub(super) fn ruled(waits: &JobWaits, destination: &str) -> Option<String> {
         | WaitReason::SmallExport { .. }
         | WaitReason::Approval { .. }
         | WaitReason::InSet { .. }
+        | WaitReason::Pieces { .. }
         | WaitReason::QueryChanged { .. }
         | WaitReason::OtherBundle
         | WaitReason::InOrder { .. }

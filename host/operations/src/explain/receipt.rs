@@ -119,6 +119,9 @@ fn rows_of(files: &[ReceiptFile]) -> Option<u64> {
 impl DeliveryReceipt {
     /// `None` unless a job of the record's delivery key is Completed.
     pub fn of(record: &Record) -> Option<Self> {
+        if record.conditions.pieces.is_some() {
+            return None;
+        }
         let job = Some(record.deciding_job()).filter(|job| job.status == Status::Completed)?;
         let events = record.family.events(job.id);
         let (sending, answer) = (Sending::of(job, events), record.family.answer(job));
@@ -251,9 +254,10 @@ fn answered(answer: Option<&PartnerAnswer>, standing: Option<&Standing>) -> Opti
     if kind.is_some_and(AnswerKind::is_against) {
         return None;
     }
-    if let Some(standing) = standing.filter(|one| one.result.is_some_and(|result| result != AnswerResult::Refused)) {
+    if let Some(standing) = standing.filter(|one| one.has_news() && one.result != Some(AnswerResult::Refused)) {
         let has_counts = standing.accepted_rows.is_some_and(|rows| rows > 0) && standing.rows.is_some();
-        return Some(format!("{}{}", standing.summary, if has_counts { "" } else { " by the partner" }));
+        let is_whole = has_counts || standing.silence.is_some() || standing.notices > 0;
+        return Some(format!("{}{}", standing.summary, if is_whole { "" } else { " by the partner" }));
     }
     let word = match kind? {
         AnswerKind::Accepted => "accepted",

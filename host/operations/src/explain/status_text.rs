@@ -269,7 +269,8 @@ fn counts(partner: &PartnerSide) -> String {
     let Some(standing) = partner.standing.as_ref().filter(|one| one.result != Some(AnswerResult::Refused)) else {
         return String::new();
     };
-    let counts = standing.accepted_rows.filter(|rows| *rows > 0).map(|_| format!(" We count {}.", standing.summary));
+    let verb = if standing.silence.is_some() { "have on record:" } else { "count" };
+    let counts = standing.accepted_rows.filter(|rows| *rows > 0).map(|_| format!(" We {verb} {}.", standing.summary));
     let awaited = standing.awaited_until.map(|until| {
         let verb = if standing.is_overdue { "expected" } else { "expect" };
         format!(" We {verb} your decision on all of it by {}.", at(until.0))

@@ -63,11 +63,20 @@ pub async fn cancel(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result
     let recorded = record(pool, job, request).await?;
     let outcome = recorded.outcome;
     let (mut delivery, mut remarks) = Box::pin(cancel_delivery(pool, job, request)).await?;
-    if let Some(set) = store::job_conditions(pool, job.id).await?.set {
+    let conditions = store::job_conditions(pool, job.id).await?;
+    if let Some(set) = conditions.set {
         delivery.may_be_sent |= set.has_begun;
         remarks.insert(0, of_a_set(&set));
     }
-    let own = if outcome == CancellationOutcome::AlreadyEnded && delivery.out_of_standing_orders {
+    let own = if let Some(pieces) = conditions.pieces {
+        delivery.may_be_sent |= pieces.has_begun;
+        let effect = if matches!(recorded.found_status, Status::Queued | Status::Running | Status::Failed) {
+            "The pieces that had not left are canceled, and their rows go into the next run."
+        } else {
+            "The run had already ended."
+        };
+        format!("{effect} {}", pieces.progress())
+    } else if outcome == CancellationOutcome::AlreadyEnded && delivery.out_of_standing_orders {
         format!("The job had already ended as {}.", recorded.found_status)
     } else {
         explain::cancellation(outcome, recorded.found_status)

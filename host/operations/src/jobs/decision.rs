@@ -48,6 +48,7 @@ pub async fn prepare_decision(
     request: &DecisionRequest,
 ) -> Result<PendingDecision, OperationError> {
     let record = record(pool, job).await?;
+    record.refuse_run()?;
     super::read::require_history(pool, &record.job).await?;
     let decision = OutcomeDecision::new(&request.by, &request.reason, &request.evidence).map_err(|missing| {
         OperationError::conflict("WordsMissing", Message::new(words::sentence(&missing.to_string())))

@@ -63,7 +63,8 @@ pub async fn edit(pool: &Pool, target: JobRef, request: EditRequest) -> Result<(
     if job.version != request.version || job.status != Status::Queued {
         return Err(not_changed(&job, &terms, job.status, job.version));
     }
-    if store::job_conditions(pool, job.id).await?.cannot_be_built() {
+    let conditions = store::job_conditions(pool, job.id).await?;
+    if conditions.cannot_be_built() || conditions.pieces.is_some() {
         let text =
             "The job sends files that are built already, so it cannot be changed. If they must not leave, cancel it: ";
         return Err(OperationError::conflict("NotChanged", Message::new(text).action(Action::Cancel(target))));

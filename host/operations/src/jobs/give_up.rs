@@ -70,6 +70,11 @@ pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Res
         let text = "An approver can only refuse a file that awaits an approval, and its rows must be `held`. Anything else needs the role operator.";
         return Err(OperationError::refused(RefusalKind::Forbidden, "Forbidden", Message::new(text)));
     }
+    // A decision about a run covers only the rows that are in none of its pieces.
+    let pieces = conditions.pieces.as_ref().filter(|_| found.state_with_rows() != Some(FileState::RowsOwed));
+    if pieces.is_some_and(|pieces| !pieces.problems.is_empty() || request.rows.is_some_and(|rows| rows != RowsDecision::Owed)) {
+        found.refuse_run()?;
+    }
     // The rows of a resend that has not left are those of the first copy, and stay as they are.
     let has_own_rows = conditions.resends.is_none() || found.job.status == Status::Completed;
     let asked = request.rows.or((!request.is_operator).then_some(RowsDecision::Held));
@@ -79,6 +84,9 @@ pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Res
     let mut effect = decision.map(|decision| effect(&found, decision)).unwrap_or_default();
     if decision.is_some() && conditions.set.is_some_and(|set| set.has_begun) && found.job.status != Status::Completed {
         effect += " The rows in the set's files that did arrive count as sent. If the partner discards a partial set, let them leave again too, with `waybill row resend --job`.";
+    }
+    if let Some(pieces) = pieces {
+        effect = format!(" So far: {}. The rows of the other pieces are still owed.", pieces.in_short());
     }
     effect += unexplained(found.family.standing(&found.job).as_ref());
     if request.dry_run {

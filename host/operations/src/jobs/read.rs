@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
+use waybill_rules::pieces::Pieces;
 use waybill_store::answers::summaries::Standing;
 use waybill_store::owed::problems::FileState;
 use waybill_store::{self as store, AttemptEvent, JobFilter, Pool, Timestamp};
@@ -59,6 +60,8 @@ pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError
         kept_files,
         comparison,
         reference: conditions.reference,
+        piece_of: conditions.piece_of,
+        reply_fields: conditions.reply_fields,
         keyed_rows,
         uploaded_as: upload.and_then(|upload| upload.name),
         rows,
@@ -308,6 +311,12 @@ pub struct JobSummary {
     /// The set that it belongs to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub set: Option<SetSummary>,
+    /// Present if it is a run: it has no file, and each of its pieces is a job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pieces: Option<Box<Pieces>>,
+    /// The job of its run, if it is a piece. It is left out of lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub piece_of: Option<Uuid>,
     /// Its kept file. The job of a set has all files of the set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept_files: Vec<KeptFileSummary>,
@@ -317,6 +326,9 @@ pub struct JobSummary {
     /// The word by which the partner quotes its file, such as a message id. It is left out of lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reference: Option<String>,
+    /// What the partner's API has replied, such as its own id for the import. It is left out of lists.
+    #[serde(default, skip_serializing_if = "waybill_rules::api::ReplyFields::is_empty")]
+    pub reply_fields: waybill_rules::api::ReplyFields,
     /// The name that its uploaded file had at the sender.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uploaded_as: Option<String>,
@@ -340,7 +352,12 @@ impl JobSummary {
     /// What a reader's answers add up to, in a few words. `None` if an answer speaks against the delivery, which comes first.
     pub fn result(&self) -> Option<&str> {
         let is_doubted = self.answer.as_ref().is_some_and(|answer| answer.kind.is_against());
-        self.standing.as_ref().filter(|one| one.result.is_some() && !is_doubted).map(|one| one.summary.as_str())
+        self.standing.as_ref().filter(|one| one.has_news() && !is_doubted).map(|one| one.summary.as_str())
+    }
+
+    /// The name of its file, or how far its pieces have come.
+    pub fn file_or_pieces(&self) -> Option<String> {
+        self.pieces.as_deref().map(Pieces::in_short).or_else(|| self.file.clone())
     }
 
     fn among(self, job: &Job, around: &store::Circumstances) -> Self {
@@ -348,6 +365,7 @@ impl JobSummary {
         Self {
             destination_name: around.destination_name.clone(),
             file_state: around.file_state,
+            pieces: around.pieces.as_deref().cloned().map(Box::new),
             awaits_approval: conditions.is_some_and(|conditions| explain::awaits_approval(job, conditions)),
             rows: around
                 .rows
@@ -398,9 +416,12 @@ impl JobSummary {
             resends: None,
             resent_by: Vec::new(),
             set: None,
+            pieces: None,
+            piece_of: None,
             kept_files: Vec::new(),
             comparison: None,
             reference: None,
+            reply_fields: waybill_rules::api::ReplyFields::new(),
             uploaded_as: None,
             keyed_rows: None,
             created_at: Timestamp(job.created_at),

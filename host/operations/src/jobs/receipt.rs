@@ -11,6 +11,7 @@ use crate::message::Message;
 /// The receipt of the job that delivered this job's key, which may be a replacement.
 pub async fn receipt(pool: &Pool, job: JobRef) -> Result<DeliveryReceipt, OperationError> {
     let mut found = record(pool, job).await?;
+    found.refuse_run()?;
     let deciding = found.delivery().job;
     if deciding != job.id {
         found = record(pool, JobRef { id: deciding, ..job }).await?;

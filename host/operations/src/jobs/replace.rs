@@ -52,6 +52,9 @@ pub struct Replacement {
 pub async fn replace(pool: &Pool, job: JobRef, request: ReplaceRequest) -> Result<Replacement, OperationError> {
     let mut job = find(pool, job).await?;
     let mut conditions = store::job_conditions(pool, job.id).await?;
+    if job.status != Status::Failed {
+        explain::pieces::refuse_run(&conditions)?;
+    }
     let mut notes = Vec::new();
     if let Some(id) = explain::file_set::member_in_the_way(&job, &conditions) {
         job = find(pool, JobRef { tenant: job.tenant, id }).await?;
@@ -100,7 +103,7 @@ pub async fn replace(pool: &Pool, job: JobRef, request: ReplaceRequest) -> Resul
 /// Refuses a replacement that would have nothing to send.
 fn require_a_file(conditions: &mut Conditions, build_anew: bool) -> Result<(), OperationError> {
     if build_anew && conditions.cannot_be_built() {
-        let text = "A resend and the files of a set are always the bytes that were built at first, so they cannot be built anew. \
+        let text = "A resend, a piece and the files of a set are always the bytes that were built at first, so they cannot be built anew. \
                     Nothing was created.";
         return Err(OperationError::conflict("NotReplaceable", Message::new(text)));
     }

@@ -56,6 +56,7 @@ pub async fn resend(
         None => asked,
     };
     let conditions = store::job_conditions(pool, job.id).await?;
+    crate::explain::pieces::refuse_run(&conditions)?;
     let whole_set = request.file.is_none() && conditions.set.as_ref().is_some_and(|set| !set.is_member());
     let name = match request.name {
         Some(_) if whole_set => {

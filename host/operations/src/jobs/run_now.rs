@@ -220,7 +220,7 @@ fn require_own_name(
     period: [OffsetDateTime; 2],
     neighbours: [Option<[OffsetDateTime; 2]>; 2],
 ) -> Result<(), OperationError> {
-    if setting.contains("{key}") || setting.contains("{serial") {
+    if setting.contains("{key}") || waybill_rules::counting::is_numbered(setting) {
         return Ok(());
     }
     let zone = rules.time_zone.clone().unwrap_or_default();

@@ -8,6 +8,8 @@ use crate::words::counted;
 
 /// How many removed lines are shown, and how many added ones.
 const SHOWN: usize = 10;
+/// A run may have thousands of pieces.
+const NAMED_FILES: usize = 10;
 
 #[derive(Debug, Serialize)]
 pub(super) struct NextFile {
@@ -52,7 +54,8 @@ impl NextFile {
         let listed = |files: &[File]| {
             let each =
                 |one: &File| format!("{} ({}, {})", one.name, counted(one.rows, "row"), counted(one.bytes, "byte"));
-            files.iter().map(each).collect::<Vec<_>>().join(", ")
+            let more = (files.len() > NAMED_FILES).then(|| format!("and {}", counted((files.len() - NAMED_FILES) as u64, "more file")));
+            files.iter().take(NAMED_FILES).map(each).chain(more).collect::<Vec<_>>().join(", ")
         };
         let compared = match &self.before {
             Some(before) if *before == self.after => ", with the same name and size".to_owned(),

@@ -9,6 +9,7 @@ use crate::export_size::SmallExport;
 use crate::file_set::FileSet;
 use crate::job::facts::Sha256;
 use crate::keeping::{FirstDelivery, KeepingRules, KeptFile, Resend, Upload};
+use crate::pieces::{Pieces, RunStep};
 use crate::rows::RowConditions;
 use crate::zone::Zone;
 
@@ -38,6 +39,11 @@ pub struct Conditions {
     pub kept: Option<KeptFile>,
     /// The word by which the partner quotes the file, such as a message id.
     pub reference: Option<String>,
+    /// What an API has replied about the job. Policy does not get it.
+    #[serde(default)]
+    pub reply_fields: crate::api::ReplyFields,
+    /// An answer of that API about the job, which needs a person.
+    pub open_result: Option<uuid::Uuid>,
     /// What an approval of the kept file names. For the job of a set, it covers all files.
     pub checksum_to_approve: Option<Sha256>,
     /// A replacement would send a kept file. This is known only once the job has passed cutoff 2 or has ended.
@@ -47,6 +53,10 @@ pub struct Conditions {
     #[serde(default)]
     pub resent_by: Vec<Resend>,
     pub set: Option<FileSet>,
+    /// Present once the job has built pieces.
+    pub pieces: Option<Box<Pieces>>,
+    /// The run that has built this job's file.
+    pub piece_of: Option<uuid::Uuid>,
     /// It is empty unless a query of the destination has a `row_key`.
     #[serde(default)]
     pub keyed: RowConditions,
@@ -80,6 +90,8 @@ impl Conditions {
             Some("Its set has ended, so it cannot be replaced.")
         } else if self.replacement_has_file {
             None
+        } else if self.piece_of.is_some() {
+            Some("This piece can no longer be sent as it was built, so it cannot be replaced.")
         } else if self.cannot_be_built() {
             Some("Its file is no longer kept, so it cannot be replaced.")
         } else {
@@ -94,9 +106,14 @@ impl Conditions {
         self.kept.as_ref().filter(|kept| kept.is_fixed)
     }
 
-    /// True of a resend and of the files of a set, which must be the bytes that were built before.
+    /// True of a resend, a piece and the files of a set, which must be the bytes that were built before.
     pub const fn cannot_be_built(&self) -> bool {
-        self.resends.is_some() || self.set.is_some()
+        self.resends.is_some() || self.set.is_some() || self.piece_of.is_some()
+    }
+
+    /// The pieces of a run that has nothing to build, and so is not claimed.
+    pub fn awaited_pieces(&self) -> Option<&Pieces> {
+        self.pieces.as_deref().filter(|pieces| pieces.next != Some(RunStep::Build))
     }
 
     /// The kept file, if it must not leave before a person has approved it.

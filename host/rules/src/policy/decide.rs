@@ -12,6 +12,7 @@ use super::rules::Rate;
 use super::wait::{EndedBy, WaitReason};
 use crate::file_set::{FileSet, Turn};
 use crate::job::status::Status;
+use crate::pieces::{Pieces, RunStep};
 use crate::zone::Zone;
 
 /// What a worker finds out by trying to claim a job, and so does not read beforehand.
@@ -40,6 +41,15 @@ pub struct ExhaustedRate {
 
 /// Policy's whole decision about a queued job.
 pub fn decide(facts: &PolicyInput<'_>, conditions: &Conditions) -> Decision {
+    // Times, windows and limits apply to each piece, and not to the run that waits for them.
+    if let Some(pieces) = conditions.awaited_pieces() {
+        return if pieces.next == Some(RunStep::End) {
+            let sentence = format!("The run has ended without some of its rows. {}", pieces.progress());
+            Decision::Reject(Rejection { code: "pieces_incomplete", sentence })
+        } else {
+            evaluate::first_deferral(facts, &[wait_for(pieces)])
+        };
+    }
     if let Some(sentence) = conditions.too_late() {
         let waited = conditions.name_wait.as_ref().map(|wait| format!(" It was waiting for the name {:?}.", wait.name));
         return Decision::Reject(Rejection { code: "too_late", sentence: sentence + &waited.unwrap_or_default() });
@@ -62,6 +72,13 @@ pub fn waits(facts: &PolicyInput<'_>, conditions: &Conditions, obstacles: &Claim
     }
     let (now, rules) = (conditions.now, facts.destination.as_ref().map(|destination| destination.rules));
     let mut waits = evaluate::lasting_waits(facts);
+    if let Some(pieces) = conditions.awaited_pieces() {
+        // What keeps its pieces in the queue keeps the run there too.
+        waits.extend(conditions.keyed.waits.map(WaitReason::Rows).into_iter().chain(evaluate::outage(facts)));
+        waits.retain(|_| pieces.under_way > 0);
+        waits.push(wait_for(pieces));
+        return waits;
+    }
     waits.extend(of_job(conditions, obstacles));
     // An outage whose next try is due must not hide a limit that lasts longer.
     let mut outage = evaluate::outage(facts);
@@ -94,6 +111,15 @@ pub fn waits(facts: &PolicyInput<'_>, conditions: &Conditions, obstacles: &Claim
     waits.extend(obstacles.sessions.map(|most| WaitReason::Sessions { most }));
     waits.extend(obstacles.broker_is_away.then_some(WaitReason::BrokerAway));
     waits
+}
+
+fn wait_for(pieces: &Pieces) -> WaitReason {
+    let ended_by = match (pieces.under_way, pieces.failed, pieces.unknown) {
+        (0, 1.., _) => EndedBy::Person,
+        (0, 0, 1..) => EndedBy::Partner,
+        _ => EndedBy::Waybill,
+    };
+    WaitReason::Pieces { sentence: pieces.progress(), ended_by }
 }
 
 fn of_job(conditions: &Conditions, obstacles: &ClaimObstacles) -> impl Iterator<Item = WaitReason> {

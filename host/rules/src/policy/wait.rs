@@ -44,6 +44,11 @@ pub enum WaitReason {
         why: Option<String>,
         ended_by: EndedBy,
     },
+    /// A run waits for its pieces.
+    Pieces {
+        sentence: String,
+        ended_by: EndedBy,
+    },
     /// `is_served` says that a running host still has the job's own query.
     QueryChanged {
         is_served: bool,
@@ -149,6 +154,7 @@ impl WaitReason {
             Self::SmallExport { .. } => ("small_export", Person, After(UNTIL_WOKEN)),
             Self::Approval { .. } => ("approval", Person, After(UNTIL_WOKEN)),
             Self::InSet { ended_by, .. } => ("in_set", *ended_by, After(UNTIL_WOKEN)),
+            Self::Pieces { ended_by, .. } => ("pieces", *ended_by, After(NEXT_IN_LINE)),
             Self::QueryChanged { is_served } => {
                 ("query_changed", if *is_served { Waybill } else { Person }, After(SOON))
             }
@@ -178,7 +184,7 @@ impl WaitReason {
             Self::NeedsAttention { why } => format!("The destination {name} needs attention: {why}"),
             Self::Rows(wait) => wait.sentence().to_owned(),
             Self::SmallExport { why } => format!("{why} It waits for a person to approve or cancel it."),
-            Self::Approval { sentence } | Self::NameTaken { sentence, .. } => sentence.clone(),
+            Self::Approval { sentence } | Self::Pieces { sentence, .. } | Self::NameTaken { sentence, .. } => sentence.clone(),
             Self::InSet { file, why: None, .. } => format!("It waits until {file} is delivered."),
             Self::InSet { file, why: Some(why), .. } => format!("It waits until {file} is delivered. {why}"),
             Self::QueryChanged { is_served } => {

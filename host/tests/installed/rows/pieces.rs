@@ -51,7 +51,7 @@ async fn each_order_gets_its_file_and_the_run_is_one_line_that_is_green_only_whe
     acme.becomes("mon", "Completed").await?;
     assert_eq!((arrivals(&acme, [1, 2, 3, 4]), lines(&acme, "order-2")), ([1; 4], vec!["2,10".into(), "2,20".into()]));
     assert!(acme.run("waybill status").said.contains("mon (3 of 3 delivered)"));
-    acme.ok("waybill job list order-2.csv").says(0, &["mon-p2"]).omits(&["mon-p1"]);
+    acme.ok("waybill job list --search order-2.csv").says(0, &["mon-p2"]).omits(&["mon-p1"]);
     acme.explain("mon-p2").says(0, &["add up to 30"]);
 
     // A late line must not look like the whole order, although the partner has taken the first file.
@@ -81,7 +81,8 @@ async fn a_restore_and_a_cancellation_in_the_middle_of_a_run_lose_no_order_and_r
     let host = acme.serve(&["acme"]).await?;
     let plan = acme.run("waybill database recover").says(4, &["Nothing was changed"]);
     acme.ok(plan.stdout.rsplit("this plan: ").next().unwrap());
-    acme.tells("mon", "1 of 3 delivered, 2 under way").await?.says(0, &["mon-p5"]);
+    acme.tells("mon", "1 of 3 delivered, 2 under way").await?;
+    acme.ok("waybill job show mon-p5");
 
     acme.run("waybill job cancel mon").says(4, &["TooLate", "1 of 3 delivered, 2 given up"]);
     acme.becomes("mon", "Rejected").await?;
@@ -95,9 +96,9 @@ async fn a_restore_and_a_cancellation_in_the_middle_of_a_run_lose_no_order_and_r
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn values_and_rules_that_pieces_cannot_have_are_refused_with_the_cause() -> anyhow::Result<()> {
     let acme = warehouse().await?;
-    let preview_with = |file, old: &str, new: &str| {
+    let plan_with = |file, old: &str, new: &str| {
         acme.edit(file, old, new);
-        let said = acme.run("waybill partner preview acme").said;
+        let said = acme.run("waybill config plan partners").said;
         acme.edit(file, new, old);
         said
     };
@@ -112,8 +113,19 @@ async fn values_and_rules_that_pieces_cannot_have_are_refused_with_the_cause() -
         (MANIFEST, BY_ORDER, "name = 'order-{key}.csv'\npieces = { rows = 1, bytes = 999 }", "-p4.csv"),
         (MANIFEST, BY_ORDER, "name = 'order-{key}-{part}.csv'\nsplit = { rows = 3, bytes = 18 }", "-4.csv"),
     ] {
-        let said = preview_with(file, old, new);
+        let said = plan_with(file, old, new);
         assert!(said.contains(says), "{new}: {said}");
     }
+
+    let case = "key = 'K'\ncreated_at = 2026-03-02T08:15:00Z\nrows = { rows = 'rows/first.jsonl' }\nmember = [{ name = 'order-7.csv' }, { name = 'order-8.csv' }]";
+    std::fs::write(acme.path("partners/acme/tests/first.toml"), case)?;
+    let test_with = |rows: &str| {
+        let rows = format!("[{{\"name\": \"id\", \"of\": \"integer\"}}]\n{rows}");
+        std::fs::write(acme.path("partners/acme/tests/rows/first.jsonl"), rows).unwrap();
+        acme.run("waybill plugin test partners/acme --fault plain")
+    };
+    test_with("[7]\n[7]\n[8]\n").says(0, &["members"]);
+    let said = test_with("[7]\n[null]\n").said;
+    assert!(said.contains("FAILED") && said.contains("null"), "{said}");
     Ok(())
 }
