@@ -12,7 +12,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                'content', jsonb_build_object('entry', entry, 'destination', destination.id, 'key', job.delivery_key,
                                              'run', CASE WHEN job.occurrence IS NOT NULL AND action IN ('job.cancel', 'job.give_up', 'job.dismiss', 'job.edit')
                                                          THEN journal_job(job) - 'turn' - 'kept' - 'uploads' - 'name' END)) ORDER BY entry.id)
-           FILTER (WHERE action = 'refusing_answer' OR origin IS NOT NULL AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore') AND CASE
+           FILTER (WHERE action IN ('refusing_answer', 'add_answer') OR origin IS NOT NULL AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore') AND CASE
                WHEN action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now') THEN job.id IS NOT NULL AND job.publish_intended_at IS NULL
                WHEN action = 'job.cancel' THEN coalesce(job.cancellation_request_id, job.stop_request_id) IS NOT NULL
                WHEN action = 'job.edit' THEN job.version > 1
@@ -54,7 +54,7 @@ LANGUAGE sql STABLE AS $$
                content ->> 'run' IS NOT NULL AS is_scheduled
         FROM journal_lines AS line CROSS JOIN jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
         LEFT JOIN export_jobs AS job ON job.id = job_id
-        WHERE part = 'request' AND action <> 'refusing_answer' AND recorded_at > last_acceptance())
+        WHERE part = 'request' AND action NOT IN ('refusing_answer', 'add_answer') AND recorded_at > last_acceptance())
     SELECT attempt_id, entry, destination, key,
            action IN ('job.cancel', 'job.edit', 'row.skip', 'row.decide', 'destination.pause', 'destination.retire', 'destination.state_serial')
            OR (action = 'job.cancel_many' OR action = 'job.give_up' AND coalesce(status IN ('Queued', 'Running'), is_scheduled)) IS TRUE
@@ -97,6 +97,13 @@ COMMENT ON FUNCTION return_ended_runs IS 'Puts the scheduled jobs on record that
 REVOKE ALL ON FUNCTION return_ended_runs FROM PUBLIC;
 
 CREATE FUNCTION return_refusing_answers() RETURNS void LANGUAGE sql AS $$
+    INSERT INTO answers (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, added_by, added_because, stands_for,
+                         read_at, outcome, needs_person, problem)
+    SELECT lost.id, lost.tenant_id, destination_id, lost.name, listed_bytes, listed_modified, listed_at, added_by, added_because, stands_for,
+           clock_timestamp(), 'unreadable', true,
+           format('a restore has lost this answer%s; add it again', ' to ' || (content #>> '{entry,detail,about}'))
+    FROM journal_lines, jsonb_populate_record(NULL::answers, content #> '{entry,detail}') AS lost JOIN destinations ON destinations.id = destination_id
+    WHERE part = 'request' AND content #>> '{entry,action}' = 'add_answer' ON CONFLICT DO NOTHING;
     INSERT INTO answers (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, read_at, outcome, needs_person, problem)
     SELECT lost.id, lost.tenant_id, destination_id, lost.name, listed_bytes, listed_modified, listed_at, clock_timestamp(), 'unreadable', true,
            format('a restore has lost this answer, which may have refused rows or a file%s; unless it is fetched again, ask the partner to send it once more',
@@ -104,7 +111,7 @@ CREATE FUNCTION return_refusing_answers() RETURNS void LANGUAGE sql AS $$
     FROM journal_lines, jsonb_populate_record(NULL::answers, content #> '{entry,detail}') AS lost JOIN destinations ON destinations.id = destination_id
     WHERE part = 'request' AND content #>> '{entry,action}' = 'refusing_answer' ON CONFLICT DO NOTHING
 $$;
-COMMENT ON FUNCTION return_refusing_answers IS 'Lets each lost answer with bad news need a person, until it is fetched again. The partner may have removed it.';
+COMMENT ON FUNCTION return_refusing_answers IS 'Lets each lost answer with bad news need a person, until it is fetched again. The partner may have removed it. So does each one that a person had added.';
 REVOKE ALL ON FUNCTION return_refusing_answers FROM PUBLIC;
 
 CREATE FUNCTION return_requests(person text) RETURNS jsonb LANGUAGE sql AS $$

@@ -11,7 +11,7 @@ use crate::requests::fields::MOST_WORDS;
 use crate::route::Route;
 
 /// The fields in which a person states something besides the reason, by operation. None of them holds a tenant's data.
-const STATEMENTS: [(&str, &[&str]); 17] = [
+const STATEMENTS: [(&str, &[&str]); 19] = [
     ("database.recover", &["confirm", "host_missing", "anyway"]),
     ("job.approve", &["checksum"]),
     ("job.download", &["file", "clear_text"]),
@@ -23,6 +23,8 @@ const STATEMENTS: [(&str, &[&str]); 17] = [
     ("destination.give_standing_order", &["times"]),
     ("row.skip", &["query"]),
     ("row.release", &["query", "job", "refused"]),
+    ("answer.hand_in", &["file_name", "answer"]),
+    ("answer.record", &["result", "answer"]),
     ("answer.tie", &["job", "part"]),
     ("schedule.resume", &["schedule", "last", "exactly"]),
     ("schedule.send_period", &["schedule", "start"]),

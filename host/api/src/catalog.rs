@@ -4,7 +4,7 @@ use waybill_operations::OperationError;
 
 use crate::operation::{Endpoint, Result};
 use crate::requests::{
-    access, answers, audit, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads,
+    access, added_answers, answers, audit, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads,
     kept_files, notifications, outbox, overview, owed, owed_rows, partners, periods, recovery, replacements, resends,
     rows, schedules, serial, statements,
 };
@@ -63,7 +63,10 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<answers::ListRefusedRows>().limited(BySubject),
     Endpoint::of::<answers::ListAnswers>().limited(BySubject),
     Endpoint::of::<answers::ShowAnswer>().limited(BySubject),
+    Endpoint::of::<answers::ListNotices>().limited(BySubject),
     Endpoint::of::<answers::DownloadAnswer>().limited(BySubject),
+    Endpoint::of::<added_answers::HandInAnswer>().limited(BySubject),
+    Endpoint::of::<added_answers::RecordAnswer>().limited(BySubject),
     Endpoint::of::<answers::TieAnswer>().limited(BySubject),
     Endpoint::of::<answers::DismissAnswer>().limited(BySubject),
     Endpoint::of::<answers::FetchAnswers>().limited(BySubject),

@@ -134,7 +134,7 @@ fn input(visit: &Visit<'_>, route: &Route) -> Result<Map<String, Value>> {
     if !destinations.is_empty() {
         input.insert("destinations".to_owned(), destinations.into());
     }
-    if route.takes_file {
+    if route.name == job_changes::SendFile::ROUTE.name {
         input.insert("scope".to_owned(), scope.iter().map(|(name, value)| format!("{name}={value}")).collect());
     } else if !scope.is_empty() {
         input.insert("scope".to_owned(), scope.into_iter().collect());

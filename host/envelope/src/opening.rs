@@ -3,13 +3,13 @@
 //! The content is written while it is read, and only the end of a message proves it whole and signed. So the caller
 //! must discard the output after any error. Errors never quote the parser, whose messages could reveal a key or content.
 
-use std::io::{self, BufRead, Write};
+use std::io::{self, BufRead, Read as _, Write};
 
 use pgp::composed::{
     CleartextSignedMessage, DecryptionOptions, Edata, Esk, Message, SignedPublicKey, SignedSecretKey, TheRing, VerificationResult,
 };
 use pgp::crypto::hash::HashAlgorithm;
-use pgp::packet::{PublicKey, PublicSubkey, Signature, SignatureType};
+use pgp::packet::{Decompressor, PublicKey, PublicSubkey, Signature, SignatureType};
 use pgp::types::{KeyDetails as _, Password, Seipdv1ReadMode, VerifyingKey};
 use time::OffsetDateTime;
 
@@ -17,6 +17,7 @@ use crate::keys::{KeyError, Purpose, armored_blocks, read_block, refused, usable
 use crate::recipient::read as read_public_keys;
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+const ARMORED: &[u8] = b"-----BEGIN PGP MESSAGE-----";
 const DETACHED: &[u8] = b"-----BEGIN PGP SIGNATURE-----";
 const CLEAR_SIGNED: &[u8] = b"-----BEGIN PGP SIGNED MESSAGE-----";
 /// A message that is signed in clear text is verified in memory.
@@ -227,7 +228,7 @@ impl Opener {
             file.consume(BYTE_ORDER_MARK.len());
         }
         let start = file.fill_buf().map_err(damaged)?;
-        if start.trim_ascii_start().starts_with(DETACHED) {
+        if is_detached(start) {
             return Err(OpenError::new(
                 "it is a signature without its file; leave such files out of `name` under [answers], and for `signed_by`, ask the partner to sign with `gpg --sign`",
             ));
@@ -273,6 +274,41 @@ impl Opener {
     }
 }
 
+/// Refuses a file in which something follows the message that was opened. The parser misses that after armor, and after
+/// compressed data without a length, so a second message with a refusal would be lost.
+pub fn require_single_message(mut file: impl BufRead) -> Result<(), OpenError> {
+    const LONGEST_LINE: u64 = 4096;
+    let is_single = if file.fill_buf().map_err(damaged)?.starts_with(&[0xa3]) {
+        file.consume(1);
+        io::copy(&mut Decompressor::from_reader(&mut file).map_err(damaged)?, &mut io::sink()).map_err(damaged)?;
+        // Padding does no harm. Each packet begins with a byte that has its highest bit set.
+        file.bytes().all(|byte| byte.is_ok_and(|byte| byte.is_ascii()))
+    } else if text_of(file.fill_buf().map_err(damaged)?).starts_with(ARMORED) {
+        let (mut line, mut messages) = (Vec::new(), 0_u64);
+        while file.by_ref().take(LONGEST_LINE).read_until(b'\n', &mut line).map_err(damaged)? > 0 {
+            messages += u64::from(String::from_utf8_lossy(&line).contains("-----BEGIN PGP "));
+            line.clear();
+        }
+        messages == 1
+    } else {
+        true
+    };
+    is_single.then_some(()).ok_or_else(|| OpenError::new("it has several OpenPGP messages in a row; ask the partner for a file for each"))
+}
+
+fn text_of(start: &[u8]) -> &[u8] {
+    start.strip_prefix(BYTE_ORDER_MARK).unwrap_or(start).trim_ascii_start()
+}
+
+/// True if these bytes are a signature and nothing else.
+fn is_detached(start: &[u8]) -> bool {
+    match start {
+        [0x88, length, rest @ ..] => rest.len() == usize::from(*length),
+        [0x89, high, low, rest @ ..] => rest.len() == usize::from(u16::from_be_bytes([*high, *low])),
+        _ => text_of(start).starts_with(DETACHED),
+    }
+}
+
 /// Names the kinds of encryption at which no key helps, and no second sending.
 fn check_encryption(message: &Message<'_>) -> Result<(), OpenError> {
     match message {
@@ -292,7 +328,7 @@ fn damaged<E>(_: E) -> OpenError {
 
 /// True if a file begins like an OpenPGP message that is encrypted, signed or compressed (RFC 9580, 4.2 and 10.3).
 pub fn is_openpgp(start: &[u8]) -> bool {
-    let text = start.strip_prefix(BYTE_ORDER_MARK).unwrap_or(start).trim_ascii_start();
+    let text = text_of(start);
     let is_binary = matches!(
         start,
         // The announcement of a signature, and a signature.
@@ -314,7 +350,7 @@ pub fn is_openpgp(start: &[u8]) -> bool {
     );
     is_binary
         || crate::is_encrypted(start)
-        || text.starts_with(b"-----BEGIN PGP MESSAGE-----")
+        || text.starts_with(ARMORED)
         || text.starts_with(CLEAR_SIGNED)
         || text.starts_with(DETACHED)
 }

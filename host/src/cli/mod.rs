@@ -3,6 +3,7 @@
 //! Every command says what it did or what to do next, prints JSON on request, and ends with an exit code that scripts can use:
 //! 0 done, 1 failed, 2 wrong arguments, 3 not found, 4 refused in the current state, 5 result unknown: try again.
 
+mod add_answer;
 mod answer;
 mod arguments;
 mod audit;
@@ -18,6 +19,7 @@ mod login;
 mod manual;
 mod migrate;
 mod monitoring;
+mod notices;
 mod names;
 mod output;
 mod owed_rows;

@@ -1,6 +1,7 @@
 //! The requests and their answers, a file for each subject. The work is done by `waybill_operations`.
 
 pub mod access;
+pub mod added_answers;
 pub mod answers;
 pub mod audit;
 pub mod bulk;

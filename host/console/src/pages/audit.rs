@@ -111,6 +111,7 @@ fn action_in_words(name: &str) -> String {
         ("job", "preview") => "preview the kept file".to_owned(),
         ("job", "remove_file") => "remove the kept file".to_owned(),
         ("job", "refused_rows") => "see the refused rows".to_owned(),
+        ("answer", "hand_in") => "hand in an answer".to_owned(),
         ("row", "find") => "see why a row was refused".to_owned(),
         ("destination", "pause") => "disable destination".to_owned(),
         (_, verb) if verb.contains('_') => verb.replace('_', " "),

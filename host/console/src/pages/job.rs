@@ -55,6 +55,9 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                         (folded("actions", "Other actions", &html! {
                             @if let Some(looks) = &story.later_looks { p.faint { (prose(visit, &looks.text)) } }
                             (actions.others())
+                            @if matches!(job.status.as_str(), "Completed" | "OutcomeUnknown") {
+                                div.buttons { (super::answer_forms::record_for_job(job.job).button(visit)) }
+                            }
                         }))
                         (folded("words", "What you can tell the partner", &to_the_partner(visit, &story.to_the_partner)))
                         (folded("evidence", "Evidence", &html! {
@@ -136,6 +139,7 @@ fn details(visit: &Visit<'_>, job: &JobSummary, story: &Story, destination: &Des
             dt { "Delivery key" } dd { code { (job.delivery_key) } }
             dt { "Partner" } dd { (destination.summary.partner) }
             @if let Some(file) = &job.file { dt { "File" } dd { code { (file) } } }
+            @for (name, value) in &job.reply_fields { dt { "Their " (name) } dd { code { (value) } } }
             @if let Some(name) = &job.uploaded_as { dt { "Uploaded as" } dd { code { (name) } } }
             @if let Some(rows) = job.rows { dt { "Rows" } dd { (number(rows)) } }
             @if let Some(serial) = job.serial { dt { "Number" } dd { (serial) } }
@@ -144,6 +148,8 @@ fn details(visit: &Visit<'_>, job: &JobSummary, story: &Story, destination: &Des
             }
             @if let Some(differs) = job.differs_from_earlier { dt { "Content" } dd { @if differs { "differs from the earlier file" } @else { "the same as the earlier file" } } }
             @if let Some(set) = job.set.as_ref().filter(|set| set.job != job.job) { dt { "Set" } dd { a href=(visit.job_link(set.job)) { (set.delivered) " of " (set.files) " delivered" } } }
+            @if let Some(run) = job.piece_of { dt { "Piece of" } dd { a href=(visit.job_link(run)) { "its run" } } }
+            @if let Some(pieces) = &job.pieces { dt { "Pieces" } dd { a href=(visit.link("/jobs", &[("q", &format!("{}-p", job.delivery_key))])) { (pieces.in_short()) } } }
             @if let Some(first) = job.resends { dt { "Resend of" } dd { a href=(visit.job_link(first)) { "the first delivery" } } }
             @for (number, resend) in (1..).zip(&job.resent_by) { dt { "Sent again" } dd { a href=(visit.job_link(resend)) { "resend " (number) } } }
             dt { "Created by" } dd { (job.created_by) }

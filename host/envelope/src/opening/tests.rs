@@ -56,7 +56,7 @@ fn only_a_whole_message_with_the_partners_signature_is_opened() {
     let open = |opener: &Opener, message: &[u8]| {
         let mut output = Vec::new();
         let opened = opener.open(message, &mut output).map_err(|error| error.to_string())?;
-        opener.require_signature(&opened).map_err(|error| error.to_string())?;
+        opener.require_signature(&opened).and(require_single_message(message)).map_err(|error| error.to_string())?;
         assert!(output == content.as_bytes());
         Ok::<_, String>((opened.was_encrypted, opened.signed_by.is_some()))
     };
@@ -76,6 +76,7 @@ fn only_a_whole_message_with_the_partners_signature_is_opened() {
         let message = gpg.run(&format!("-u bank@ {how} answer"));
         assert_eq!(open(&strict, &message), Ok((was_encrypted, true)), "{how}");
         assert!(open(&strict, &message[..message.len() - 60]).is_err(), "{how}, cut off");
+        assert!(open(&strict, &message.repeat(2)).is_err(), "{how}, twice");
         let mut changed = message.clone();
         changed[message.len() / 2] ^= 1;
         assert!(open(&strict, &changed).is_err(), "{how}, changed");
@@ -88,7 +89,7 @@ fn only_a_whole_message_with_the_partners_signature_is_opened() {
         (&strict, &gpg.run("-u bank@ -se -r stranger@ answer"), "does not open it"),
         (&strict, &gpg.run("--rfc2440 --cipher-algo AES -e -r us@ answer"), "without integrity protection"),
         (&strict, &gpg.run("-c answer"), "with a password"),
-        (&strict, &gpg.run("-u bank@ -ba answer"), "a signature without its file"),
+        (&strict, &gpg.run("-u bank@ -b answer"), "a signature without its file"),
         (&opener("wrong"), &unsigned, "decryption_passphrase_file"),
         (&Opener::default(), &unsigned, "set decryption_key_file"),
     ] {

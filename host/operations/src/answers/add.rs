@@ -69,8 +69,8 @@ impl AnswerAddition<'_> {
 
     /// Lets a statement count at once. Also returns how the job then stands, in sentences.
     pub async fn record(&self, job: JobRef, stated: StatedAnswer<'_>) -> Result<(AddedAnswer, String), OperationError> {
-        stated.check()?;
         let destination = jobs::find(self.pool, job).await?.destination;
+        stated.check()?;
         let original = self.original(destination).await?;
         let refused = self.refused_rows(job, destination, &stated).await?;
         let keys: Vec<_> = refused.iter().map(|row| &row.words).collect();

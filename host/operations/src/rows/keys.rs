@@ -18,7 +18,7 @@ const SEPARATORS: [u8; 4] = *b",;\t|";
 /// No key has this character, so a whole line is one value.
 const NO_SEPARATOR: u8 = 0;
 
-pub(super) const SPELLING: &str =
+pub(crate) const SPELLING: &str =
     "A key is spelt exactly as the query returns it, with the same case and leading zeros.";
 
 /// The values of a key, in the order of `row_key`.
@@ -32,6 +32,16 @@ pub(super) fn digests(record: &Record, keys: &[Key]) -> Vec<Uuid> {
 /// The digests of the keys in a file.
 pub fn digests_in_file(record: &Record, text: &str) -> Result<HashSet<Uuid>, OperationError> {
     Ok(digests(record, &in_file(&record.row_key, text)?).into_iter().collect())
+}
+
+/// The keys that were typed or stand in a file, sorted and each once, with their digests.
+pub(crate) fn named_rows(record: &Record, words: &[String], file: Option<&str>) -> Result<Vec<(Key, Uuid)>, OperationError> {
+    let mut keys = all_typed(&record.row_key, words)?;
+    keys.extend(file.map(|text| in_file(&record.row_key, text)).transpose()?.into_iter().flatten());
+    keys.sort();
+    keys.dedup();
+    let digests = digests(record, &keys);
+    Ok(keys.into_iter().zip(digests).collect())
 }
 
 /// Reads one word for each column: the values in their order, or each as `column=value` in any order.

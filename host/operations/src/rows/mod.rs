@@ -14,6 +14,7 @@ mod skip;
 pub use balance::{BalancedRows, Balancer, balance, decide_balanced};
 pub use find::{FoundRow, RowEvent, RowState, find};
 pub use keys::{MOST_KEY_BYTES, MOST_KEYS, digests_in_file};
+pub(crate) use keys::{SPELLING, named_rows};
 pub use look_up::look_up;
 pub use records::{ConfirmRequest, confirm, record_in_force};
 pub use release::{ReleaseRequest, ReleasedRows, release};

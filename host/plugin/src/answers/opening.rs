@@ -120,6 +120,7 @@ impl Layers {
         let opener = keys::opener(&self.destination, &self.terms).map_err(|error| AnswerError::Unreadable(error.why))?;
         for _ in 0..MOST_MESSAGES {
             let (content, one) = self.write(self.terms.most_bytes(), |output| opener.open(self.input(&file), output))?;
+            envelope::require_single_message(self.input(&file))?;
             all = Opened { was_encrypted: all.was_encrypted || one.was_encrypted, signed_by: all.signed_by.or(one.signed_by) };
             if !envelope::is_openpgp(&start(&content)?) {
                 opener.require_signature(&all)?;

@@ -10,7 +10,7 @@ use waybill_uploads::Content;
 
 use crate::cli::arguments::UsageError;
 
-pub(super) async fn open(path: &Path, shows_progress: bool) -> anyhow::Result<Content> {
+pub(in crate::cli) async fn open(path: &Path, shows_progress: bool) -> anyhow::Result<Content> {
     let wrong = |why: String| UsageError(format!("--file {}: {why}", path.display()));
     let before = tokio::fs::metadata(path).await.map_err(|error| wrong(error.to_string()))?;
     if !before.is_file() {

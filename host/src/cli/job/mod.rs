@@ -11,7 +11,7 @@ mod decide;
 mod dismiss;
 mod download;
 mod edit;
-mod file;
+pub(super) mod file;
 mod give_up;
 mod kept;
 mod list;

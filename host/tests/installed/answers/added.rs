@@ -43,6 +43,10 @@ async fn a_mended_copy_or_a_statement_takes_the_place_of_an_unreadable_answer() 
     assert!(acme.server.collect("/next.csv"));
     acme.becomes(&acme.replace("next", "--cannot-upload ended --file-removed"), "Completed").await?;
     hand_in("next,3,rejected,", "").says(4, &["tied to no job"]);
+    let over_api = format!("{} waybill answer add acme --file copy.csv --reason again", acme.admin.environment());
+    acme.run(&over_api).says(0, &["AlreadyAdded"]);
+    let form = "/actions/answer.hand_in?known=%7B%7D&destination=acme&file_name=copy.csv&reason=again";
+    acme.admin.send("POST", form, &acme.read("copy.csv")?, &[&new_key()]).is(200, &["on record already"]);
     Ok(())
 }
 

@@ -28,8 +28,8 @@ const NEEDS: [(&str, &str); 9] = [
         "replacer",
         "row.release job.replace job.resend job.adopt destination.replace_unsent destination.give_standing_order",
     ),
-    ("reconciler", "job.reconcile job.correct answer.tie"),
-    ("downloader", "job.preview job.download job.refused_rows row.owed answer.download"),
+    ("reconciler", "job.reconcile job.correct answer.tie answer.hand_in answer.record"),
+    ("downloader", "job.preview job.download job.refused_rows row.owed answer.notices answer.download"),
     (
         "admin*",
         "token.create token.list token.revoke access.create_link database.restored database.recover database.accept",
@@ -57,6 +57,7 @@ async fn api_02_every_route_against_every_role_and_another_tenant() -> anyhow::R
             let name = operation["operationId"].as_str().unwrap();
             let (needs, _) = NEEDS.iter().find(|(_, names)| names.split(' ').any(|one| one == name)).expect(name);
             let ask = |client: &ApiClient, job: &str, destination: &str, query: &str| {
+                let query = if name == "answer.hand_in" && query.is_empty() { "?reason=r" } else { query };
                 let path =
                     path.replace("{job}", job).replace("{destination}", destination).replace(['{', '}'], "") + query;
                 // Of the requests about the installation, only the role is tried.

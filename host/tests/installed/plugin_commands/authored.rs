@@ -172,6 +172,10 @@ fn a_bundle_in_the_working_directory_has_its_name() -> anyhow::Result<()> {
 fn passes(language: &str, part: &str) -> anyhow::Result<()> {
     let bundle = BundleDirectory::empty()?;
     let made = bundle.author("new", &["--language", language, "--part", part, "--partner", "acme-2"])?;
+    let (part, faults) = match part {
+        "api" => ("destination", "plain,garbled-stage,refused-stage,refused-commit,cut-after-commit"),
+        other => (other, "plain,refused-put-create,cut-after-link"),
+    };
     let text = String::from_utf8_lossy(&made.stdout).into_owned();
     assert!(made.status.success() && text.contains(&format!(" is acme/{part}/")), "{text}");
     assert!(!bundle.path().join("builder").exists());
@@ -185,7 +189,7 @@ fn passes(language: &str, part: &str) -> anyhow::Result<()> {
     let built = answer(&bundle.author("build", &["--json"])?)?;
     assert_eq!(built.get("outcome"), Some(&"Built".into()), "{language} {part}: {built}");
     assert!(!bundle.path().join(".waybill/waybill-guest").exists());
-    let (code, report) = bundle.report(&["--fault", "plain,refused-put-create,cut-after-link"])?;
+    let (code, report) = bundle.report(&["--fault", faults])?;
     assert_eq!((code, wrong(&report)), (Some(0), Vec::new()), "{language} {part}: {report}");
     Ok(())
 }
@@ -193,7 +197,8 @@ fn passes(language: &str, part: &str) -> anyhow::Result<()> {
 #[test]
 #[ignore = "make test-all"]
 fn plg_07_a_new_destination_plugin_passes_with_a_built_in_builder() -> anyhow::Result<()> {
-    passes("rust", "destination")
+    passes("rust", "destination")?;
+    passes("rust", "api")
 }
 
 #[test]
@@ -201,6 +206,7 @@ fn plg_07_a_new_destination_plugin_passes_with_a_built_in_builder() -> anyhow::R
 fn the_other_starts_pass() -> anyhow::Result<()> {
     for language in ["javascript", "typescript", "python"] {
         passes(language, "destination")?;
+        passes(language, "api")?;
         passes(language, "answers")?;
     }
     Ok(())

@@ -55,6 +55,21 @@ struct CredentialOptions {
     /// API: send the client id and secret as fields of the form, and not in a header.
     #[arg(long)]
     oauth_secret_in_body: bool,
+    /// API: a further field of the request for a token, such as `audience=orders`. It can be repeated.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = named_value, requires = "oauth_url")]
+    oauth_field: Vec<(String, String)>,
+    /// API: a further header of the request for a token. It can be repeated, and must be no secret.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = named_value, requires = "oauth_url")]
+    oauth_header: Vec<(String, String)>,
+    /// API: the header for a second token beside the login, such as a gateway's key.
+    #[arg(long, value_name = "NAME")]
+    second_token_header: Option<String>,
+    /// API: the file with that token.
+    #[arg(long, value_name = "FILE", requires = "second_token_header")]
+    second_token_file: Option<PathBuf>,
+    /// API: the environment variable with that token.
+    #[arg(long, value_name = "NAME", requires = "second_token_header", conflicts_with = "second_token_file")]
+    second_token_env: Option<String>,
     /// API: the file with our client certificate.
     #[arg(long, value_name = "FILE", requires = "client_key_file")]
     client_certificate_file: Option<PathBuf>,
@@ -144,20 +159,32 @@ impl HttpsOptions {
             ("oauth_client", &given.oauth_client),
             ("oauth_secret_env", &given.oauth_secret_env),
             ("oauth_scope", &given.oauth_scope),
+            ("second_token_header", &given.second_token_header),
+            ("second_token_env", &given.second_token_env),
         ] {
             entries.extend(text.as_deref().map(|text| (key, text.into())));
         }
         for (key, file) in [
             ("token_file", &given.token_file),
             ("oauth_secret_file", &given.oauth_secret_file),
+            ("second_token_file", &given.second_token_file),
             ("client_certificate_file", &given.client_certificate_file),
             ("client_key_file", &given.client_key_file),
         ] {
             entries.extend(file.as_deref().map(absolute).transpose()?.map(|path| (key, path)));
         }
         entries.extend(given.oauth_secret_in_body.then(|| ("oauth_secret_in_body", true.into())));
+        for (key, pairs) in [("oauth_fields", &given.oauth_field), ("oauth_headers", &given.oauth_header)] {
+            let table = pairs.iter().map(|(name, value)| (name.clone(), Value::from(value.as_str()))).collect();
+            entries.extend((!pairs.is_empty()).then_some((key, Value::Table(table))));
+        }
         Ok(entries)
     }
+}
+
+fn named_value(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or("write NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 fn statuses(text: &str) -> Result<Vec<u16>, String> {
