@@ -4,7 +4,8 @@ CREATE FUNCTION standing_of_piece(job export_jobs) RETURNS text LANGUAGE plpgsql
 BEGIN
     IF job.status <> 'Failed' THEN
         RETURN CASE WHEN job.status = 'Completed' THEN 'delivered' WHEN job.status = 'OutcomeUnknown' THEN 'unknown'
-                    WHEN job.status IN ('Queued', 'Running', 'Delivering') THEN 'under_way' ELSE 'unsent' END;
+                    WHEN job.status IN ('Queued', 'Running', 'Delivering') THEN 'under_way'
+                    WHEN job.rejection ->> 'code' = 'rows_moved_on' THEN 'postponed' ELSE 'unsent' END;
     ELSIF EXISTS (SELECT FROM export_jobs AS one WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
                     AND (created_at > job.created_at OR EXISTS (
                          SELECT FROM cancellation_requests WHERE tenant_id = one.tenant_id AND job_id = one.id AND recorded_at > job.created_at OFFSET 0)))
@@ -19,7 +20,7 @@ BEGIN
                         AND job.failure_reason = 'NotDelivered' AND NOT EXISTS (SELECT FROM job_answers WHERE job_id = job.id AND result = 'refused')
                 THEN 'postponed' ELSE 'failed' END;
 END $$;
-COMMENT ON FUNCTION standing_of_piece IS 'delivered, unknown, under_way, failed (it keeps its rows until a person decides), postponed (an API was busy, and its rows go into a later piece) or unsent (given up, replaced or too late).';
+COMMENT ON FUNCTION standing_of_piece IS 'delivered, unknown, under_way, failed (it keeps its rows until a person decides), postponed (its rows go into a later piece, as when an API was busy) or unsent (given up, replaced or too late).';
 REVOKE ALL ON FUNCTION standing_of_piece FROM PUBLIC;
 
 CREATE FUNCTION is_left_to_its_run(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$

@@ -10,7 +10,7 @@ BEGIN
                           WHEN fate_of_rows(shown) = 'in_doubt' THEN 'unknown'
                           WHEN awaits_standing_order(shown) IS NOT NULL THEN 'under_way' ELSE standing_of_piece(shown) END,
            -- Evidence may show only later that a piece has not arrived.
-           (SELECT max(recorded_at) FROM export_attempt_events WHERE job_id = (shown).id AND kind <> 'DeliveryEvidence')
+           (SELECT coalesce(max(recorded_at), first.created_at) FROM export_attempt_events WHERE job_id = (shown).id AND kind <> 'DeliveryEvidence')
     FROM export_jobs AS first, LATERAL (
         SELECT shown FROM export_jobs AS shown WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key
         ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1) AS latest
@@ -41,6 +41,7 @@ CREATE FUNCTION next_step_of_run(own export_jobs, delivery deliveries, missing b
 DECLARE
     run uuid := delivery.original_job_id;
     may_build boolean := NOT EXISTS (SELECT FROM cancellation_requests WHERE tenant_id = own.tenant_id AND job_id = own.id);
+    has_pieces boolean := (SELECT rules @? '$.rows.queries.*.in_pieces' FROM destinations WHERE id = own.destination_id);
     rest record;
 BEGIN
     SELECT bool_or(standing IN ('failed', 'unknown')) AS is_open, bool_or(is_carried) AS is_carried,
@@ -54,7 +55,7 @@ BEGIN
         SELECT count(*) AS rows, bool_or(is_carried) AS is_carried, bool_or(NOT is_carried AND NOT needs_person) AS is_due
         FROM row_batches AS batch, rows_owed_by(batch) WHERE standing = 'postponed' AND job_id = original) AS owed;
     -- Ten builds in a row without a delivery show that the API is more than busy.
-    IF may_build AND (missing > 0 OR (rest.is_due AND 10 > (
+    IF may_build AND (missing > 0 OR (rest.is_due AND has_pieces AND 10 > (
            SELECT count(*) FROM row_batches WHERE job_id = own.id AND built_at > (
                SELECT coalesce(max(publish_intended_at), '-infinity') FROM export_jobs WHERE piece_of = run AND status = 'Completed')))) THEN
         RETURN 'build';

@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use waybill_operations::jobs::with_own_file;
 use waybill_operations::answers::{AddedAnswer, AnswerAddition, StatedAnswer};
 use waybill_operations::{OperationError, destinations};
 use waybill_rules::access::AccessRole;
@@ -86,7 +87,7 @@ impl Operation for RecordAnswer {
             their_reason: self.their_reason.as_deref(),
         };
         let addition = addition(context, &self.reason, self.answer.as_deref());
-        let (added, stands) = Box::pin(addition.record(context.job(&self.job).await?, stated)).await?;
+        let (added, stands) = Box::pin(addition.record(with_own_file(&context.pool, context.job(&self.job).await?).await?, stated)).await?;
         Ok(done(added, &stands))
     }
 }

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_operations::jobs::with_own_file;
 use waybill_operations::answers::{self, AnswerDetails, AnswersOfJob, TieRequest};
 use waybill_operations::words::counted;
 use waybill_operations::{OperationError, destinations};
@@ -39,7 +40,7 @@ impl Operation for ListAnswersOfJob {
     const ROUTE: Route = reading("job.answers", "/jobs/{job}/answers");
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        answers::of_job(&context.pool, context.job(&self.job).await?).await
+        answers::of_job(&context.pool, with_own_file(&context.pool, context.job(&self.job).await?).await?).await
     }
 }
 
@@ -62,7 +63,7 @@ impl Operation for ListRefusedRows {
     const ROUTE: Route = Route { name: "job.refused_rows", path: "/jobs/{job}/refused-rows", ..PreviewKeptFile::ROUTE };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let (job, skip) = (context.job(&self.job).await?, cursor::<u32>(self.cursor)?.unwrap_or_default());
+        let (job, skip) = (with_own_file(&context.pool, context.job(&self.job).await?).await?, cursor::<u32>(self.cursor)?.unwrap_or_default());
         let rows = answers::refused_rows(&context.pool, job, skip, self.limit.0 + 1).await?;
         Ok(Page::of(rows, &self.limit, |_| skip.saturating_add(self.limit.0.into()).to_string()))
     }
@@ -190,7 +191,7 @@ impl Operation for TieAnswer {
     const ROUTE: Route = Route::post("answer.tie", "/answers/{answer}/ties", AccessRole::Reconciler);
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let job = context.job(&self.job).await?;
+        let job = with_own_file(&context.pool, context.job(&self.job).await?).await?;
         let request =
             TieRequest { answer: &self.answer, part: self.part, job, by: &context.caller.name, reason: &self.reason.0 };
         let (answer, sentence) = answers::tie(&context.pool, request).await?;

@@ -16,10 +16,11 @@ use super::JobRecord;
 
 impl JobRecord {
     pub(super) async fn read_inputs(&self, spool: &Spool) -> Result<JobInputs, AttemptEnd> {
-        let mut inputs = JobInputs { serial: self.conditions.serial, file: None };
+        let mut inputs = JobInputs::numbered(self.conditions.serial);
         if let Some(kept) = self.conditions.fixed_file() {
-            return Ok(JobInputs { serial: kept.serial, file: None });
+            return Ok(JobInputs::numbered(kept.serial));
         }
+        inputs.pieces_before = self.pieces_before().await.map_err(try_again)?;
         // The claim assigns the serial number, so the one that was read before it may be out of date.
         if self.conditions.order.is_some() {
             let claimed = store::order::claimed_number(&self.pool, self.job).await.map_err(try_again)?;
@@ -29,7 +30,7 @@ impl JobRecord {
                 );
                 return Err(AttemptEnd::Failed { reason: FailureReason::BuildFailed, cause });
             }
-            inputs.serial = claimed.serial;
+            (inputs.serial, inputs.counts) = (claimed.serial, claimed.counts.0);
         }
         if let Some(upload) = &self.conditions.upload {
             inputs.file = Some(self.uploads.fetch(&self.pool, upload, spool).await.map_err(|error| match error {

@@ -91,7 +91,7 @@ impl JobRecord {
     }
 
     async fn finish_delivery(&self, delivered: &DeliveryResult) -> LastWrite {
-        let (outcome, proof) = match delivered {
+        let (outcome, mut proof) = match delivered {
             DeliveryResult::Concluded(
                 Conclusion::NotDelivered(_) | Conclusion::Unknown(WhyUnknown::AcknowledgedThoughNeverSent),
             ) if self.original_delivered.load(Ordering::SeqCst) => {
@@ -114,6 +114,15 @@ impl JobRecord {
                 (DeliveryOutcome::Failed(FailureReason::OriginalDelivered), serde_json::json!({ "because": cause }))
             }
         };
+        // If such a piece proves not to have arrived, its run sends the rows again without asking anybody.
+        let was_unavailable = self.needs_delay.load(Ordering::SeqCst) && self.account.facts().routes.is_some();
+        if was_unavailable
+            && self.conditions.piece_of.is_some()
+            && outcome != DeliveryOutcome::Completed
+            && let Some(proof) = proof.as_object_mut()
+        {
+            proof.insert("was_unavailable".to_owned(), true.into());
+        }
         let acknowledgment_within = self.contract.acknowledgment_period();
         // A period of zero schedules one look, which removes the temporary file if this worker cannot.
         let clean_up = self.contract.may_remove_temporaries

@@ -17,6 +17,10 @@ use super::JobRecord;
 
 impl JobRecord {
     pub(super) async fn plan_file(&self, spool: &Spool) -> Result<FilePlan, AttemptEnd> {
+        if self.conditions.pieces.is_some() && !self.conditions.keyed.are_in_pieces() {
+            let cause = "partner.toml no longer has `pieces`, so a retry cannot help; give the run up, and the remaining rows go into the next file".to_owned();
+            return Err(AttemptEnd::Failed { reason: FailureReason::BuildFailed, cause });
+        }
         let Some(kept) = self.conditions.fixed_file() else {
             let compares_content = self.keeping.same_content_waits;
             return Ok(FilePlan::Build {
@@ -51,6 +55,9 @@ impl JobRecord {
     }
 
     pub(super) async fn keep_files(&self, built: &BuiltDelivery) -> Result<(), AttemptEnd> {
+        if built.files.iter().all(|file| file.piece.is_some()) {
+            return Err(self.keep_pieces(built).await);
+        }
         let waits_because = self.why_it_waits(built).await.map_err(|error| self.wait_for_store("compared", &error))?;
         let is_member = built.files.iter().any(|one| one.member.is_some());
         if !(self.keeping.stores_every_file() || is_member || waits_because.is_some()) {
@@ -58,10 +65,7 @@ impl JobRecord {
         }
         let mut begun = Vec::new();
         let outcome = self.store_all(built, waits_because, &mut begun).await;
-        // From now on the content stays only if a job needs it, so a store that was too full gets its room back.
-        if let Err(error) = uploads::hand_over(&self.pool, &begun).await {
-            tracing::debug!(job = %self.job, error = error_chain(&error), "the stored files are reviewed only in an hour");
-        }
+        self.hand_over(&begun).await;
         match outcome.map_err(|error| self.wait_for_store("stored", &error))? {
             KeptOutcome::Leaves => Ok(()),
             KeptOutcome::Waits => {
@@ -96,18 +100,8 @@ impl JobRecord {
         begun: &mut Vec<Uuid>,
     ) -> Result<KeptOutcome, UploadError> {
         let mut files = Vec::new();
-        for OutgoingFile { name, member, part, file, content, is_encrypted, rows, .. } in &built.files {
-            let keeps_clear_text = *is_encrypted && self.keeping.keep_clear_text && content.sha256() != file.sha256();
-            files.push(StoredFile {
-                upload_id: self.store(file, begun).await?,
-                clear_upload_id: if keeps_clear_text { Some(self.store(content, begun).await?) } else { None },
-                rows_upload_id: None,
-                name: name.clone().unwrap_or_default(),
-                member: member.clone(),
-                part: *part,
-                row_count: *rows,
-                is_encrypted: *is_encrypted,
-            });
+        for file in &built.files {
+            files.push(self.store_file(file, begun).await?);
         }
         // The rows are clear text, so they are kept only for an approver, and only where the file's own may be kept.
         let may_keep_rows = (self.keeping.approval || waits_because.is_some())
@@ -123,6 +117,28 @@ impl JobRecord {
         Ok(self.with_retries(|| kept_files::keep(&self.pool, &keeping)).await?)
     }
 
+    pub(super) async fn store_file(&self, built: &OutgoingFile, begun: &mut Vec<Uuid>) -> Result<StoredFile, UploadError> {
+        let OutgoingFile { name, member, part, file, content, is_encrypted, rows, .. } = built;
+            let keeps_clear_text = *is_encrypted && self.keeping.keep_clear_text && content.sha256() != file.sha256();
+            Ok(StoredFile {
+                upload_id: self.store(file, begun).await?,
+                clear_upload_id: if keeps_clear_text { Some(self.store(content, begun).await?) } else { None },
+                rows_upload_id: None,
+                name: name.clone().unwrap_or_default(),
+                member: member.clone(),
+                part: *part,
+                row_count: *rows,
+                is_encrypted: *is_encrypted,
+            })
+    }
+
+    pub(super) async fn hand_over(&self, begun: &[Uuid]) {
+        // From now on the content stays only if a job needs it, so a store that was too full gets its room back.
+        if let Err(error) = uploads::hand_over(&self.pool, begun).await {
+            tracing::debug!(job = %self.job, error = error_chain(&error), "the stored files are reviewed only in an hour");
+        }
+    }
+
     async fn store(&self, file: &SpoolFile, begun: &mut Vec<Uuid>) -> Result<Uuid, UploadError> {
         // A finished file that leaves unchanged is stored already.
         if let Some(upload) = self.conditions.upload.as_ref().filter(|upload| upload.sha256 == file.sha256()) {
@@ -134,7 +150,7 @@ impl JobRecord {
     }
 
     /// A store that is full or absent is no fault of the job, so the job waits without using up its attempts.
-    fn wait_for_store(&self, done: &str, error: &UploadError) -> AttemptEnd {
+    pub(super) fn wait_for_store(&self, done: &str, error: &UploadError) -> AttemptEnd {
         self.needs_delay.store(true, Ordering::SeqCst);
         let why =
             format!("The file could not be {done}, because the store for kept files failed: {}", error_chain(error));

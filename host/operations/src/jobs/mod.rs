@@ -34,7 +34,7 @@ pub use give_up::{GiveUpRequest, GivenUp, give_up, serial_after, undecided_rows,
 pub use held::{NamesFound, look_for_held, require_released};
 pub use look::request_look;
 pub use naming::{Named, named, resolve};
-pub use read::{JobList, JobQuery, JobSummary, find, list, list_by_id, record, show};
+pub use read::{JobList, JobQuery, JobSummary, find, list, list_by_id, record, show, with_own_file};
 pub use receipt::receipt;
 pub use reconcile::{reconcile, reconciliation_consequence};
 pub use replace::{ReplaceRequest, Replacement, replace};

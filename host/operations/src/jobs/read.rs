@@ -216,6 +216,11 @@ pub(super) async fn require_history(pool: &Pool, job: &Job) -> Result<(), Operat
     purged.map_or(Ok(()), |at| Err(OperationError::conflict("Purged", Message::new(explain::purged::status(at)))))
 }
 
+/// Refuses a run, because only its pieces have files and answers.
+pub async fn with_own_file(pool: &Pool, job: JobRef) -> Result<JobRef, OperationError> {
+    explain::pieces::refuse_run(&store::job_conditions(pool, find(pool, job).await?.id).await?).map(|()| job)
+}
+
 pub async fn find(pool: &Pool, job: JobRef) -> Result<Job, OperationError> {
     store::find_tenant_job(pool, job.tenant, job.id).await?.ok_or_else(|| not_found(job))
 }
