@@ -156,6 +156,21 @@ GRANT SELECT ON answer_folders TO waybill_api, waybill_corrector, waybill_reader
     waybill_worker;
 GRANT UPDATE (listed_at, problem, problem_since, token, expires_at, due_at) ON answer_folders TO waybill_worker;
 
+-- A finding that refuses nothing, and that a person must look at.
+CREATE TABLE answer_notices (
+    -- The part of the answer.
+    part_id bigint NOT NULL,
+    -- Its place in the answer. It is about the whole file unless answer_rows has the same place.
+    number integer NOT NULL,
+    -- The partner's word.
+    code text NOT NULL,
+    -- The partner's reason. It is removed with the answer's content.
+    reason text
+);
+ALTER TABLE answer_notices ADD CONSTRAINT answer_notices_pkey PRIMARY KEY (part_id, number);
+ALTER TABLE answer_notices ADD CONSTRAINT answer_notices_part_id_fkey FOREIGN KEY (part_id) REFERENCES answer_parts(id) ON DELETE CASCADE;
+GRANT SELECT ON answer_notices TO waybill_api;
+
 -- The findings of an answer that name the same delivery.
 CREATE TABLE answer_parts (
     -- The part's identity.
@@ -170,7 +185,7 @@ CREATE TABLE answer_parts (
     quote text,
     -- The job that it is tied to.
     job_id uuid,
-    -- key, name, stem, serial, reference, rows or person.
+    -- key, name, stem, serial, reference, rows, labels, request or person.
     tied_by text,
     -- fits_none, fits_several, names_nothing, or a doubt that doubt_about has found.
     why_untied text,
@@ -198,6 +213,10 @@ CREATE TABLE answer_parts (
     counted_pending bigint,
     -- How many rows the partner counts as refused, if the answer says so.
     counted_refused bigint,
+    -- Since when it refuses rows of its job. It is null if that began before 0.4.0.
+    refused_at timestamp with time zone,
+    -- Since when its refusals count for its job as returns. It is null for any other part.
+    returned_at timestamp with time zone,
     CONSTRAINT ck_answer_parts_tied CHECK ((((job_id IS NULL) = (tied_by IS NULL)) AND ((job_id IS NULL) = (why_untied IS NOT NULL)))),
     CONSTRAINT ck_answer_parts_why CHECK ((why_untied = ANY (ARRAY['fits_none'::text, 'fits_several'::text, 'names_nothing'::text, 'repeated'::text, 'other_rows'::text, 'after_loss'::text])))
 );
@@ -209,6 +228,24 @@ CREATE INDEX ix_answer_parts_job ON answer_parts USING btree (job_id) WHERE (job
 ALTER TABLE answer_parts ADD CONSTRAINT answer_parts_answer_id_fkey FOREIGN KEY (answer_id) REFERENCES answers(id);
 ALTER TABLE answer_parts ADD CONSTRAINT answer_parts_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
 GRANT SELECT ON answer_parts TO waybill_api;
+
+-- What is known of a reader beyond its rules. A reader without a row has the defaults.
+CREATE TABLE answer_readers (
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- The reader's component and the pattern of its names, as reader_key joins them.
+    key text NOT NULL,
+    -- The keys that it had before its component or its pattern was changed.
+    former_keys text[] DEFAULT '{}'::text[] NOT NULL,
+    -- When it joined other readers. No answer of its kind is awaited for an earlier file.
+    added_at timestamp with time zone,
+    -- For a file that left at one of these times, every answer was fetched and understood after its period had ended.
+    silent_for tstzmultirange DEFAULT '{}'::tstzmultirange NOT NULL
+);
+ALTER TABLE answer_readers ADD CONSTRAINT answer_readers_pkey PRIMARY KEY (destination_id, key);
+ALTER TABLE answer_readers ADD CONSTRAINT answer_readers_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+GRANT SELECT ON answer_readers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
 
 -- A finding about one row, or about a group of rows.
 CREATE TABLE answer_rows (
@@ -275,7 +312,7 @@ CREATE TABLE answers (
     signed_by text,
     -- It was decrypted before it was read.
     was_encrypted boolean DEFAULT false NOT NULL,
-    -- It is unreadable, or has a part that is tied to no job, and nobody has dismissed it.
+    -- It is unreadable, has a part that is tied to no job, or has a notice, and nobody has dismissed it.
     needs_person boolean DEFAULT false NOT NULL,
     -- The person who decided that it needs nothing more.
     dismissed_by text,
@@ -283,17 +320,33 @@ CREATE TABLE answers (
     dismissed_because text,
     -- When.
     dismissed_at timestamp with time zone,
+    -- The job about which an API has given this answer. It can be tied to no other by itself.
+    about_job uuid,
+    -- For an API's answer: the length of each page, which follow each other in the content.
+    page_bytes bigint[],
+    -- Its notices in a few words, without keys of rows or reasons. It is null if it has none.
+    notices text,
+    -- The person who handed it in or recorded it. Its listed_modified is then the microsecond of that. It is null if a
+    -- host fetched it.
+    added_by text,
+    -- That person's reason.
+    added_because text,
+    -- The unreadable answer whose place and time it takes.
+    stands_for uuid,
     CONSTRAINT ck_answers_dismissed CHECK ((num_nonnulls(dismissed_by, dismissed_because, dismissed_at) = ANY (ARRAY[0, 3]))),
     CONSTRAINT ck_answers_outcome CHECK ((outcome = ANY (ARRAY['read'::text, 'other_kind'::text, 'unreadable'::text]))),
     CONSTRAINT ck_answers_read CHECK (((read_at IS NULL) = (outcome IS NULL)))
 );
 ALTER TABLE answers ADD CONSTRAINT answers_pkey PRIMARY KEY (id);
 ALTER TABLE answers ADD CONSTRAINT uq_answers_listed UNIQUE (destination_id, name, listed_bytes, listed_modified);
+CREATE INDEX ix_answers_about_job ON answers USING btree (about_job) WHERE (about_job IS NOT NULL);
 CREATE INDEX ix_answers_content ON answers USING btree (destination_id, sha256);
 CREATE INDEX ix_answers_destination ON answers USING btree (destination_id, listed_at DESC, id DESC);
 CREATE INDEX ix_answers_newest ON answers USING btree (tenant_id, listed_at DESC, id DESC);
 CREATE INDEX ix_answers_open ON answers USING btree (destination_id, listed_at) WHERE (needs_person OR (read_at IS NULL));
 CREATE UNIQUE INDEX uq_answers_upload ON answers USING btree (upload_id);
+CREATE TRIGGER replace_unreadable_answer AFTER UPDATE OF outcome ON answers FOR EACH ROW WHEN (((new.stands_for IS NOT NULL) AND (new.outcome = 'read'::text))) EXECUTE FUNCTION replace_unreadable_answer();
+ALTER TABLE answers ADD CONSTRAINT answers_about_job_fkey FOREIGN KEY (about_job) REFERENCES export_jobs(id);
 ALTER TABLE answers ADD CONSTRAINT answers_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
 ALTER TABLE answers ADD CONSTRAINT answers_upload_id_fkey FOREIGN KEY (upload_id) REFERENCES uploads(id);
 GRANT INSERT (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, upload_id, bytes, sha256)
@@ -378,6 +431,22 @@ CREATE INDEX ix_audit_time ON audit USING btree (recorded_at, id) WHERE (origin 
 GRANT INSERT (tenant_id, actor, action, target, detail, origin, outcome, request_id) ON audit TO waybill_api,
     waybill_corrector, waybill_worker;
 GRANT SELECT ON audit TO waybill_api, waybill_corrector, waybill_reader, waybill_worker;
+
+-- The jobs whose result has still to be fetched from an API.
+CREATE TABLE awaited_results (
+    -- The job.
+    job_id uuid NOT NULL,
+    -- Its destination.
+    destination_id uuid NOT NULL,
+    -- When the wait began. An unreadable answer from before then is fetched again.
+    since timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- The first round that begins after this time asks for the result.
+    next_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
+);
+ALTER TABLE awaited_results ADD CONSTRAINT awaited_results_pkey PRIMARY KEY (job_id);
+CREATE INDEX ix_awaited_results_due ON awaited_results USING btree (destination_id, next_at);
+ALTER TABLE awaited_results ADD CONSTRAINT awaited_results_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+ALTER TABLE awaited_results ADD CONSTRAINT awaited_results_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
 
 -- Every cancellation that was asked for, with what was found under the row's lock and what came of it. Append-only.
 CREATE TABLE cancellation_requests (
@@ -491,7 +560,15 @@ CREATE TABLE deliveries (
     -- For a resend: why, in the words of its creator.
     resend_reason text,
     -- The rules for approvals of the destinations from which a job of this delivery was moved. They still apply.
-    carried_rules jsonb
+    carried_rules jsonb,
+    -- For a run: the highest number that it has given to a piece. No number is used twice.
+    last_piece integer,
+    -- For a run: how many pieces it should have. After a crash or a restore it may have fewer, and then builds again.
+    planned_pieces integer,
+    -- For a run: when the last build began that has planned pieces.
+    pieces_built_at timestamp with time zone,
+    -- For a piece: the value that its rows share, which is also in its file's name.
+    piece_value text
 );
 ALTER TABLE deliveries ADD CONSTRAINT ck_deliveries_key CHECK (((delivery_key <> ''::text) AND (octet_length(COALESCE(partner_key, delivery_key)) <= 200))) NOT VALID;
 ALTER TABLE deliveries ADD CONSTRAINT pk_deliveries PRIMARY KEY (tenant_id, delivery_key);
@@ -499,6 +576,7 @@ ALTER TABLE deliveries ADD CONSTRAINT uq_deliveries_original UNIQUE (tenant_id, 
 CREATE INDEX ix_deliveries_deadline ON deliveries USING btree (deadline) WHERE ((deadline IS NOT NULL) AND (deadline_missed IS NULL));
 CREATE INDEX ix_deliveries_due ON deliveries USING btree (tenant_id, deadline) WHERE (deadline IS NOT NULL);
 CREATE INDEX ix_deliveries_missed ON deliveries USING btree (deadline) WHERE deadline_missed;
+CREATE INDEX ix_deliveries_piece_value ON deliveries USING btree (piece_value) WHERE (piece_value IS NOT NULL);
 CREATE INDEX ix_deliveries_with_deadline ON deliveries USING btree (original_job_id) WHERE (deadline IS NOT NULL);
 CREATE UNIQUE INDEX uq_deliveries_upload ON deliveries USING btree (upload_id) WHERE (upload_id IS NOT NULL);
 CREATE TRIGGER guard_upload BEFORE INSERT ON deliveries FOR EACH ROW WHEN ((new.upload_id IS NOT NULL)) EXECUTE FUNCTION guard_upload();
@@ -662,6 +740,7 @@ CREATE TRIGGER announce_update AFTER UPDATE OF attention_since ON destinations F
 CREATE TRIGGER begin_row_rules AFTER INSERT ON destinations FOR EACH ROW WHEN ((new.rules ? 'rows'::text)) EXECUTE FUNCTION follow_row_rules();
 CREATE TRIGGER end_retirement AFTER UPDATE OF enabled ON destinations FOR EACH ROW WHEN ((new.enabled AND (NOT old.enabled))) EXECUTE FUNCTION end_retirement();
 CREATE TRIGGER follow_counting AFTER INSERT OR UPDATE OF rules ON destinations FOR EACH ROW EXECUTE FUNCTION follow_counting();
+CREATE TRIGGER follow_readers AFTER UPDATE OF rules ON destinations FOR EACH ROW WHEN (((old.rules #> '{answers,digest}'::text[]) IS DISTINCT FROM (new.rules #> '{answers,digest}'::text[]))) EXECUTE FUNCTION follow_readers();
 CREATE TRIGGER follow_row_rules AFTER UPDATE OF rules ON destinations FOR EACH ROW WHEN (((new.rules -> 'rows'::text) IS DISTINCT FROM (old.rules -> 'rows'::text))) EXECUTE FUNCTION follow_row_rules();
 CREATE TRIGGER follow_rules AFTER INSERT OR UPDATE OF rules ON destinations FOR EACH ROW EXECUTE FUNCTION follow_rules();
 CREATE TRIGGER forget_refused_login AFTER UPDATE OF attention_since, one_session_until ON destinations FOR EACH ROW WHEN ((new.attention_since IS NULL)) EXECUTE FUNCTION forget_refused_login();
@@ -871,7 +950,11 @@ CREATE TABLE export_jobs (
     -- The original job of the delivery whose file this job sends once more. No login can write it.
     resends uuid,
     -- On a replacement: its creator asked for a new build in place of the kept file.
-    builds_anew boolean DEFAULT false NOT NULL
+    builds_anew boolean DEFAULT false NOT NULL,
+    -- For a piece and its replacements: the original job of the run that has built it.
+    piece_of uuid,
+    -- True if the job is Completed without a file of its own, because its pieces have arrived. Otherwise null.
+    completed_by_pieces boolean
 );
 ALTER TABLE export_jobs ADD CONSTRAINT ck_export_jobs CHECK (job_is_consistent(export_jobs.*)) NOT VALID;
 ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_pkey PRIMARY KEY (id);
@@ -883,6 +966,7 @@ CREATE INDEX ix_export_jobs_lease ON export_jobs USING btree (lease_expires_at) 
 CREATE INDEX ix_export_jobs_live ON export_jobs USING btree (destination_id, status, created_at, id) WHERE (status = ANY (ARRAY['Queued'::text, 'Running'::text, 'Delivering'::text, 'OutcomeUnknown'::text]));
 CREATE INDEX ix_export_jobs_members ON export_jobs USING btree (member_of) WHERE (member_of IS NOT NULL);
 CREATE INDEX ix_export_jobs_newest ON export_jobs USING btree (tenant_id, created_at DESC, id DESC);
+CREATE INDEX ix_export_jobs_pieces ON export_jobs USING btree (piece_of, status) WHERE (piece_of IS NOT NULL);
 CREATE INDEX ix_export_jobs_planned ON export_jobs USING btree (tenant_id, COALESCE(occurrence, GREATEST(created_at, not_before))) WHERE ((occurrence IS NOT NULL) OR (not_before IS NOT NULL));
 CREATE INDEX ix_export_jobs_resends ON export_jobs USING btree (resends) WHERE (resends IS NOT NULL);
 CREATE INDEX ix_export_jobs_state ON export_jobs USING btree (tenant_id, status, created_at DESC, id DESC) WHERE (status <> 'Completed'::text);
@@ -900,17 +984,17 @@ CREATE TRIGGER announce_update AFTER UPDATE OF status ON export_jobs FOR EACH RO
 CREATE TRIGGER bind_replacement_to_queries AFTER INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION bind_replacement_to_queries();
 CREATE TRIGGER discard_kept_file AFTER UPDATE OF version ON export_jobs FOR EACH ROW WHEN (((new.version <> old.version) AND (new.purged_at IS NULL))) EXECUTE FUNCTION discard_kept_file();
 CREATE TRIGGER end_name_wait AFTER UPDATE OF status, version ON export_jobs FOR EACH ROW WHEN ((((new.status <> old.status) AND (new.status <> ALL (ARRAY['Queued'::text, 'Running'::text, 'Delivering'::text]))) OR (new.version <> old.version))) EXECUTE FUNCTION end_name_wait();
-CREATE TRIGGER guard_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN (((new.standing_order_id IS NULL) AND (new.occurrence IS NULL) AND (new.member_of IS NULL) AND (new.resends IS NULL))) EXECUTE FUNCTION guard_export_jobs_insert();
+CREATE TRIGGER guard_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN (((new.standing_order_id IS NULL) AND (new.occurrence IS NULL) AND (new.member_of IS NULL) AND (new.resends IS NULL) AND (new.piece_of IS NULL))) EXECUTE FUNCTION guard_export_jobs_insert();
 CREATE TRIGGER guard_kept_file BEFORE UPDATE OF status ON export_jobs FOR EACH ROW WHEN (((old.status = 'Running'::text) AND (new.status = 'Delivering'::text))) EXECUTE FUNCTION guard_kept_file();
 CREATE TRIGGER guard_partly_accepted_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_partly_accepted();
 CREATE TRIGGER guard_partly_accepted_update BEFORE UPDATE OF status, publish_intended_at ON export_jobs FOR EACH ROW WHEN ((((new.status = 'Failed'::text) AND (old.status = ANY (ARRAY['Completed'::text, 'OutcomeUnknown'::text]))) OR ((new.replaces_job_id IS NOT NULL) AND (old.publish_intended_at IS NULL) AND (new.publish_intended_at IS NOT NULL)))) EXECUTE FUNCTION guard_partly_accepted();
 CREATE TRIGGER guard_purged_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_purged();
 CREATE TRIGGER guard_purged_update BEFORE UPDATE ON export_jobs FOR EACH ROW WHEN ((old.purged_at IS NOT NULL)) EXECUTE FUNCTION guard_purged();
 CREATE TRIGGER guard_replacement BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_replacement();
-CREATE TRIGGER guard_retired_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN (((new.status = 'Queued'::text) AND ((new.member_of IS NULL) OR (new.replaces_job_id IS NOT NULL)))) EXECUTE FUNCTION guard_retired();
+CREATE TRIGGER guard_retired_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN (((new.status = 'Queued'::text) AND ((COALESCE(new.member_of, new.piece_of) IS NULL) OR (new.replaces_job_id IS NOT NULL)))) EXECUTE FUNCTION guard_retired();
 CREATE TRIGGER guard_retired_move BEFORE UPDATE OF destination_id ON export_jobs FOR EACH ROW WHEN ((new.destination_id <> old.destination_id)) EXECUTE FUNCTION guard_retired();
 CREATE TRIGGER guard_rows BEFORE UPDATE OF status ON export_jobs FOR EACH ROW WHEN (((old.status = 'Running'::text) AND (new.status = 'Delivering'::text))) EXECUTE FUNCTION guard_rows();
-CREATE TRIGGER guard_update BEFORE UPDATE ON export_jobs FOR EACH ROW WHEN (((new.delivery_forgotten = old.delivery_forgotten) AND (new.purged_at IS NULL))) EXECUTE FUNCTION guard_export_jobs_update();
+CREATE TRIGGER guard_update BEFORE UPDATE ON export_jobs FOR EACH ROW WHEN (((new.delivery_forgotten = old.delivery_forgotten) AND (new.purged_at IS NULL) AND ((new.completed_by_pieces IS NULL) OR (old.completed_by_pieces IS NOT NULL)))) EXECUTE FUNCTION guard_export_jobs_update();
 CREATE TRIGGER hold_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.standing_order_id IS NOT NULL)) EXECUTE FUNCTION hold_standing_order();
 CREATE TRIGGER hold_update BEFORE UPDATE OF status, version, stop_request_id, publish_intended_at ON export_jobs FOR EACH ROW WHEN (((new.status <> 'Completed'::text) AND (new.purged_at IS NULL))) EXECUTE FUNCTION hold_job();
 CREATE TRIGGER keep_order AFTER UPDATE OF status, destination_id ON export_jobs FOR EACH ROW WHEN ((((new.status <> old.status) AND (new.status <> ALL (ARRAY['Queued'::text, 'Delivering'::text]))) OR (new.destination_id <> old.destination_id))) EXECUTE FUNCTION keep_order();
@@ -1168,6 +1252,9 @@ CREATE TABLE job_answers (
     counts_disagree boolean DEFAULT false NOT NULL,
     -- The answers refuse a part of the file, and do not say that any of it was accepted.
     shows_no_acceptance boolean DEFAULT false NOT NULL,
+    -- The answers refuse a key that the file did not have, or leave a group undecided. Any row may be meant, so silence
+    -- accepts none.
+    has_unplaced_doubts boolean DEFAULT false NOT NULL,
     CONSTRAINT ck_job_answers_result CHECK ((result = ANY (ARRAY['received'::text, 'accepted'::text, 'partly_accepted'::text, 'refused'::text])))
 );
 ALTER TABLE job_answers ADD CONSTRAINT job_answers_pkey PRIMARY KEY (job_id);
@@ -1667,6 +1754,23 @@ ALTER TABLE removed_schedules ADD CONSTRAINT removed_schedules_destination_id_fk
 GRANT SELECT ON removed_schedules TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+-- The values that an API has given for a job, such as its own id for the import.
+CREATE TABLE reply_fields (
+    -- The job.
+    job_id uuid NOT NULL,
+    -- The field's name in the manifest.
+    name text NOT NULL,
+    -- What the API has said.
+    value text NOT NULL,
+    -- If the host asks by this field: the destination and its address, at which no other job may have this value.
+    id_at text
+);
+ALTER TABLE reply_fields ADD CONSTRAINT reply_fields_pkey PRIMARY KEY (job_id, name);
+CREATE UNIQUE INDEX uq_reply_fields_id ON reply_fields USING btree (value, name, id_at);
+ALTER TABLE reply_fields ADD CONSTRAINT reply_fields_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
+GRANT SELECT ON reply_fields TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
 -- Restores that the database could not notice itself: declared by a person, or shown by a host's witness. Append-only.
 CREATE TABLE restores (
     -- Their order.
@@ -1811,6 +1915,8 @@ CREATE TABLE row_batches (
     rows_seen integer DEFAULT 0 NOT NULL,
     -- While its file waits: how many of its rows the latest whole build was not offered.
     rows_gone integer DEFAULT 0 NOT NULL,
+    -- A reader of returns has found one of its rows.
+    has_returns boolean DEFAULT false NOT NULL,
     CONSTRAINT ck_row_batches_kind CHECK (
 CASE kind
     WHEN 'file'::text THEN ((num_nonnulls(job_id, attempt_id) = 2) AND (num_nonnulls(decided_by, reason) = 0))
@@ -1825,6 +1931,7 @@ CREATE INDEX ix_row_batches_covers ON row_batches USING btree (record_id, scope_
 CREATE INDEX ix_row_batches_debts ON row_batches USING btree (record_id) WHERE has_debts;
 CREATE INDEX ix_row_batches_job ON row_batches USING btree (job_id) WHERE (job_id IS NOT NULL);
 CREATE INDEX ix_row_batches_order ON row_batches USING btree (record_id, id);
+CREATE INDEX ix_row_batches_returns ON row_batches USING btree (record_id) WHERE has_returns;
 CREATE INDEX ix_row_batches_revived ON row_batches USING btree (record_id, revived_at) WHERE (revived_at IS NOT NULL);
 CREATE INDEX ix_row_batches_skips ON row_batches USING btree (record_id, built_at) WHERE (kind = 'skip'::text);
 CREATE INDEX ix_row_batches_unsettled ON row_batches USING btree (record_id) WHERE (is_open OR (held <> applied));
@@ -1904,6 +2011,22 @@ GRANT INSERT (upload_id, batch_id, positions) ON row_files TO waybill_worker;
 GRANT SELECT ON row_files TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
+-- The row's position in the batch.
+CREATE TABLE row_labels (
+    -- The batch.
+    batch_id bigint NOT NULL,
+    -- The first eight bytes of the SHA-256 of the file in which the row has this label.
+    file bigint NOT NULL,
+    -- The digest of the label, with the secret of the record.
+    label uuid NOT NULL,
+    "position" integer NOT NULL,
+    -- Tells the files within an archive apart.
+    member integer NOT NULL
+);
+ALTER TABLE row_labels ADD CONSTRAINT row_labels_pkey PRIMARY KEY (label, file, batch_id, "position", member);
+CREATE INDEX ix_row_labels_row ON row_labels USING btree (batch_id, "position");
+GRANT INSERT ON row_labels TO waybill_worker;
+
 -- One record of rows for each query of a destination and each row_key that it has had.
 CREATE TABLE row_records (
     -- The record's identity.
@@ -1954,7 +2077,9 @@ ALTER TABLE row_records ADD CONSTRAINT uq_row_records UNIQUE (destination_id, qu
 ALTER TABLE row_records ADD CONSTRAINT row_records_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
 GRANT SELECT ON row_records TO waybill_api, waybill_worker;
 GRANT SELECT (id, destination_id, query, row_key, send, retired_at, lacks_earlier_files, known_system, known_timeline)
-    ON row_records TO waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery;
+    ON row_records TO waybill_reader, waybill_reconciler, waybill_recovery;
+GRANT SELECT (id, destination_id, query, row_key, send, secret, retired_at, lacks_earlier_files, known_system,
+    known_timeline) ON row_records TO waybill_corrector;
 
 -- The queries with which the job of a period, or its replacement, must be built.
 CREATE TABLE scheduled_jobs (
@@ -2173,11 +2298,18 @@ CREATE TABLE turns (
     -- The round of the counter to which the number belongs.
     round integer DEFAULT 1 NOT NULL,
     -- The date that the file's name shows, where the counter has `reset`.
-    day date
+    day date,
+    -- The date that {date} shows for the delivery. Null without a serial number.
+    counted_on date,
+    -- The number of its first data file among the destination's data files of that date, from 1.
+    day_serial bigint,
+    -- The rows in the destination's earlier numbered deliveries.
+    rows_before bigint
 );
 ALTER TABLE turns ALTER COLUMN "position" ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE turns ADD CONSTRAINT turns_pkey PRIMARY KEY (original_job_id);
 CREATE INDEX ix_turns_latest ON turns USING btree (destination_id, "position");
+CREATE INDEX ix_turns_of_date ON turns USING btree (destination_id, counted_on, "position") WHERE (counted_on IS NOT NULL);
 CREATE UNIQUE INDEX uq_turns_serial ON turns USING btree (destination_id, round, serial) WHERE (day IS NULL);
 CREATE UNIQUE INDEX uq_turns_serial_of_day ON turns USING btree (destination_id, day, round, serial) WHERE (day IS NOT NULL);
 ALTER TABLE turns ADD CONSTRAINT turns_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
@@ -2199,8 +2331,10 @@ CREATE TABLE upload_chunks (
 ALTER TABLE ONLY upload_chunks ALTER COLUMN content SET STORAGE EXTERNAL;
 ALTER TABLE upload_chunks ADD CONSTRAINT upload_chunks_pkey PRIMARY KEY (upload_id, number);
 ALTER TABLE upload_chunks ADD CONSTRAINT upload_chunks_upload_id_fkey FOREIGN KEY (upload_id) REFERENCES uploads(id);
-GRANT INSERT (upload_id, number, content, is_compressed) ON upload_chunks TO waybill_api, waybill_worker;
+GRANT INSERT (upload_id, number, content, is_compressed) ON upload_chunks TO waybill_api, waybill_corrector,
+    waybill_worker;
 GRANT SELECT ON upload_chunks TO waybill_api, waybill_worker;
+GRANT SELECT (upload_id) ON upload_chunks TO waybill_corrector;
 
 -- A file that is or was kept for a delivery key. The row outlives the content.
 CREATE TABLE uploads (
@@ -2229,10 +2363,10 @@ ALTER TABLE uploads ADD CONSTRAINT uploads_pkey PRIMARY KEY (id);
 CREATE INDEX ix_uploads_name ON uploads USING btree (folded_name, named_at) WHERE (folded_name IS NOT NULL);
 CREATE INDEX ix_uploads_review ON uploads USING btree (review_at) WHERE (review_at IS NOT NULL);
 CREATE TRIGGER erase_answer_words AFTER UPDATE OF removed_at ON uploads FOR EACH ROW WHEN (((old.removed_at IS NULL) AND (new.removed_at IS NOT NULL))) EXECUTE FUNCTION erase_answer_words();
-GRANT INSERT (id, in_bucket, review_at) ON uploads TO waybill_api, waybill_worker;
+GRANT INSERT (id, in_bucket, review_at) ON uploads TO waybill_api, waybill_corrector, waybill_worker;
 GRANT SELECT ON uploads TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
-GRANT UPDATE (chunks, bytes, sha256, review_at) ON uploads TO waybill_worker;
+GRANT UPDATE (chunks, bytes, sha256, review_at) ON uploads TO waybill_corrector, waybill_worker;
 GRANT UPDATE (chunks, bytes, sha256, review_at, name, folded_name, named_at) ON uploads TO waybill_api;
 
 -- The queue of the PostgreSQL broker. A row is a hint; settling deletes it.
@@ -2310,7 +2444,7 @@ GRANT SELECT ON worker_requests TO waybill_api, waybill_worker;
 GRANT UPDATE (taken, answer) ON worker_requests TO waybill_worker;
 
 -- Answers that need a person, folders whose answers cannot be fetched, and for a week the delivered files on which the
--- partner has not decided within the period.
+-- partner has not decided within a reader's period.
 CREATE VIEW answer_troubles AS
  SELECT 'answer_needs_person'::text AS kind,
     answers.destination_id,
@@ -2330,24 +2464,21 @@ UNION ALL
   WHERE ((answer_folders.problem IS NOT NULL) AND (destinations.rules ? 'answers'::text))
 UNION ALL
  SELECT 'answer_overdue'::text AS kind,
-    destinations.id AS destination_id,
-    sent.job_id,
+    overdue.destination_id,
+    overdue.job_id,
     ( SELECT export_jobs.delivery_key
            FROM export_jobs
-          WHERE (export_jobs.id = sent.job_id)) AS subject,
+          WHERE (export_jobs.id = overdue.job_id)) AS subject,
     NULL::uuid AS answer_id
-   FROM (destinations
-     JOIN answer_folders folder ON ((folder.destination_id = destinations.id))),
-    LATERAL ( SELECT (statement_timestamp() - make_interval(secs => ((destinations.rules #>> '{answers,period_seconds}'::text[]))::double precision)) AS "?column?") period(began),
-    LATERAL ( SELECT quotes.job_id
-           FROM quotes
-          WHERE ((quotes.destination_id = destinations.id) AND (quotes.kind = 'key'::text) AND ((quotes.authorized_at >= GREATEST((period.began - '7 days'::interval), folder.began_at)) AND (quotes.authorized_at <= period.began)) AND (NOT (EXISTS ( SELECT
-                   FROM job_answers
-                  WHERE ((job_answers.job_id = quotes.job_id) AND (job_answers.result <> 'received'::text) AND ((job_answers.result = 'refused'::text) OR (job_answers.pending_rows = 0)))))) AND (( SELECT export_jobs.status
-                   FROM export_jobs
-                  WHERE (export_jobs.id = quotes.job_id)) = 'Completed'::text))
-         OFFSET 0) sent
-  WHERE (destinations.rules ? 'answers'::text);
+   FROM ( SELECT DISTINCT destinations.id AS destination_id,
+            answer_waits.job AS job_id
+           FROM destinations,
+            LATERAL answer_waits(destinations.id, NULL::uuid, (statement_timestamp() - '7 days'::interval), statement_timestamp()) answer_waits(job, sent_at, period, began_at, is_silent, silent_for, lacks_answer)
+          WHERE ((destinations.rules ? 'answers'::text) AND answer_waits.lacks_answer AND (answer_waits.sent_at >= answer_waits.began_at))
+         OFFSET 0) overdue
+  WHERE (( SELECT export_jobs.status
+           FROM export_jobs
+          WHERE (export_jobs.id = overdue.job_id)) = 'Completed'::text);
 GRANT SELECT ON answer_troubles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
@@ -2563,7 +2694,13 @@ UNION ALL
     answer_troubles.destination_id,
     answer_troubles.job_id,
     answer_troubles.subject,
-    ( SELECT answers.problem
+    ( SELECT COALESCE(answers.problem, (('it has '::text || answers.notices) ||
+                CASE
+                    WHEN (EXISTS ( SELECT
+                       FROM answer_parts part
+                      WHERE ((part.answer_id = answers.id) AND (part.job_id IS NULL)))) THEN ', and a part that is tied to no job and may be a refusal'::text
+                    ELSE ''::text
+                END)) AS "coalesce"
            FROM answers
           WHERE (answers.id = answer_troubles.answer_id)) AS why,
     answer_troubles.answer_id
@@ -2616,6 +2753,28 @@ CREATE VIEW unclear_answers AS
   WHERE ((look.last_found ? 'not_understood'::text) AND ((look.ended_at IS NULL) OR (look.ended_at > (statement_timestamp() - '7 days'::interval))))
   ORDER BY look.destination_id, subject.value, look.job_id DESC;
 GRANT SELECT ON unclear_answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- The delivered jobs whose import may have failed: the API's result is missing or unreadable, and no person has said
+-- what it is.
+CREATE VIEW unread_results AS
+ SELECT answer.id AS answer_id,
+    answer.about_job AS job_id,
+    COALESCE(( SELECT export_jobs.piece_of
+           FROM export_jobs
+          WHERE (export_jobs.id = job.replaces_job_id)), job.piece_of) AS run_id
+   FROM answers answer,
+    LATERAL ( SELECT export_jobs.id,
+            export_jobs.replaces_job_id,
+            export_jobs.piece_of
+           FROM export_jobs
+          WHERE ((export_jobs.id = answer.about_job) AND (export_jobs.status = 'Completed'::text))
+         OFFSET 0) job
+  WHERE (answer.needs_person AND (answer.outcome = 'unreadable'::text) AND (answer.about_job IS NOT NULL) AND (NOT (EXISTS ( SELECT
+           FROM answer_parts
+          WHERE ((answer_parts.job_id = job.id) AND (answer_parts.tied_by = 'person'::text) AND (answer_parts.file_result IS NOT NULL))
+         OFFSET 0))));
+GRANT SELECT ON unread_results TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
 -- What does not go on until a person acts.
@@ -2716,6 +2875,7 @@ CREATE FUNCTION public.add_findings(of_answer uuid, token uuid, findings jsonb) 
 DECLARE
     answer answers;
     kinds text[];
+    unquoted uuid[];
     carried jsonb;
     parts jsonb := '{}'::jsonb;
     named record;
@@ -2724,10 +2884,13 @@ BEGIN
     IF NOT FOUND THEN
         RETURN false;
     END IF;
-    kinds := ARRAY(SELECT jsonb_array_elements_text(answer.rules -> 'tie_by'));
+    kinds := ARRAY(SELECT jsonb_array_elements_text(answer.rules -> 'tie_by') WHERE answer.about_job IS NULL);
+    unquoted := ARRAY(SELECT (one ->> 'digest')::uuid FROM jsonb_array_elements(findings) AS one
+                      WHERE 'rows' = ANY (kinds) AND one ->> 'quote' IS NULL AND one ->> 'subject' = 'row');
     SELECT jsonb_object_agg(digest, jobs::text) INTO carried
-    FROM jobs_with_rows(ARRAY(SELECT (one ->> 'digest')::uuid FROM jsonb_array_elements(findings) AS one
-                              WHERE 'rows' = ANY (kinds) AND one ->> 'quote' IS NULL AND one ->> 'subject' = 'row'));
+    FROM (SELECT * FROM jobs_with_rows(unquoted) WHERE NOT answer.rules ? 'quotes_labels'
+          UNION ALL
+          SELECT * FROM jobs_with_labels(unquoted) WHERE answer.rules ? 'quotes_labels') AS found;
     FOR named IN
         SELECT quote, quoted_as, CASE WHEN quote IS NULL AND subject = 'row' AND 'rows' = ANY (kinds) AND answer.rules ->> 'query' IS NOT NULL
                                       THEN coalesce(carried ->> digest, '{}') END AS jobs,
@@ -2743,15 +2906,16 @@ BEGIN
         SELECT one.*, split_part(part.key, ' ', 1)::bigint AS part_id
         FROM jsonb_each(parts) AS part, jsonb_array_elements_text(part.value) AS member
         CROSS JOIN LATERAL jsonb_to_record(findings -> (member::integer - (findings #>> '{0,number}')::integer))
-            AS one (number integer, subject text, digest uuid, words text[], result text, code text, reason text, counted bigint)),
+            AS one (number integer, subject text, digest uuid, words text[], result text, code text, reason text, counted bigint, is_notice boolean)),
     added AS (
         INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason)
-        SELECT part_id, number, subject = 'group', digest, result, code, words, reason FROM finding WHERE subject IN ('row', 'group')),
+        SELECT part_id, number, subject = 'group', digest, result, code, words, reason FROM finding WHERE subject IN ('row', 'line', 'group')),
+    noticed AS (INSERT INTO answer_notices (part_id, number, code, reason) SELECT part_id, number, code, reason FROM finding WHERE is_notice),
     worst AS (
         SELECT DISTINCT ON (part_id) part_id, result, code, reason FROM finding WHERE subject = 'file' ORDER BY part_id, severity(result) DESC, number),
     summed AS (
-        SELECT part_id, count(*) FILTER (WHERE subject IN ('row', 'group')) AS named_rows,
-               count(*) FILTER (WHERE subject IN ('row', 'group') AND result = 'refused') AS refusals,
+        SELECT part_id, count(*) FILTER (WHERE subject IN ('row', 'line', 'group')) AS named_rows,
+               count(*) FILTER (WHERE subject IN ('row', 'line', 'group') AND result = 'refused') AS refusals,
                max(counted) FILTER (WHERE subject = 'total') AS total, sum(counted) FILTER (WHERE result = 'accepted') AS accepted,
                sum(counted) FILTER (WHERE subject = 'count' AND result = 'received') AS pending, sum(counted) FILTER (WHERE result = 'refused') AS refused
         FROM finding GROUP BY part_id)
@@ -2792,6 +2956,66 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION add_member(own export_jobs, of_set uuid, place integer, resent uuid) FROM PUBLIC;
 
+-- Creates the jobs of some consecutive pieces, and gives each its stored file and its rows.
+CREATE FUNCTION public.add_pieces(named uuid, attempt uuid, pieces jsonb, keep_for interval) RETURNS text
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    SET enable_seqscan TO 'off'
+    AS $$
+DECLARE
+    obstacle text := obstacle_to_pieces(named, attempt);
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    latest timestamptz := (SELECT not_after FROM deliveries WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+                                                              AND (own.replaces_job_id IS NULL OR own.standing_order_id IS NOT NULL));
+    positions int4range := int4range((pieces #>> '{0,start}')::integer, (pieces #>> '{-1,end}')::integer);
+    here record := database_history();
+    whole row_batches;
+    piece record;
+    part bigint;
+    parts bigint[];
+    starts integer[];
+BEGIN
+    IF obstacle IS NOT NULL THEN
+        RETURN obstacle;
+    END IF;
+    PERFORM FROM row_records WHERE destination_id = own.destination_id AND retired_at IS NULL ORDER BY id FOR NO KEY UPDATE;
+    SELECT * INTO STRICT whole FROM row_batches WHERE job_id = named AND attempt_id = attempt;
+    IF obstacle_of_rows(whole.id, int4multirange(positions), false) IS NOT NULL THEN
+        RETURN 'RowsMovedOn';
+    END IF;
+    FOR piece IN
+        SELECT gen_random_uuid() AS job, * FROM jsonb_to_recordset(pieces) AS one (
+            key text, value text, start integer, "end" integer, taken integer, dropped integer,
+            upload_id uuid, clear_upload_id uuid, name text, row_count bigint, is_encrypted boolean)
+    LOOP
+        PERFORM FROM uploads WHERE id = piece.upload_id AND removed_at IS NULL AND bytes IS NOT NULL FOR SHARE;
+        IF NOT FOUND THEN
+            RAISE EXCEPTION 'a built file is not complete, or no longer kept' USING ERRCODE = 'WB008';
+        END IF;
+        INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, not_after, piece_value)
+        VALUES (own.tenant_id, piece.key, piece.job, latest, piece.value);
+        INSERT INTO export_jobs (id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, created_at, woken_at,
+                                 known_system, known_timeline, trace_parent, piece_of)
+        VALUES (piece.job, own.tenant_id, 'Queued', 1, own.destination_id, own.scope, own.priority, piece.key, own.created_by, clock_timestamp(),
+                clock_timestamp(), here.system, here.timeline, own.trace_parent, coalesce(own.replaces_job_id, named));
+        INSERT INTO kept_files (job_id, upload_id, clear_upload_id, name, row_count, is_encrypted, is_fixed, keep, needs_second_person)
+        VALUES (piece.job, piece.upload_id, piece.clear_upload_id, piece.name, piece.row_count, piece.is_encrypted, true, keep_for, false);
+        INSERT INTO row_batches (record_id, kind, job_id, attempt_id, send, began_at, built_at, scope_digest, since, counts_debts, period_end,
+                                 source_time, rows_read, rows_taken, rows_dropped, has_debts)
+        VALUES (whole.record_id, 'file', piece.job, attempt, whole.send, whole.began_at, whole.built_at, whole.scope_digest, whole.since, true,
+                whole.period_end, whole.source_time, piece."end" - piece.start, piece.taken, piece.dropped, piece.dropped > 0)
+        RETURNING id INTO part;
+        INSERT INTO row_files (upload_id, batch_id, positions) VALUES (piece.upload_id, part, '{[0,)}');
+        PERFORM add_wakeup(piece.job, own.priority, clock_timestamp());
+        parts := parts || part;
+        starts := starts || piece.start;
+    END LOOP;
+    PERFORM divide_batch(whole.id, parts, starts, upper(positions));
+    RETURN 'Done';
+END $$;
+REVOKE ALL ON FUNCTION add_pieces(named uuid, attempt uuid, pieces jsonb, keep_for interval) FROM PUBLIC;
+GRANT ALL ON FUNCTION add_pieces TO waybill_worker;
+
 -- Writes the quotes of a job that has passed cutoff 2.
 CREATE FUNCTION public.add_quotes(job public.export_jobs) RETURNS void
     LANGUAGE plpgsql
@@ -2816,6 +3040,36 @@ BEGIN
     ON CONFLICT DO NOTHING;
 END $_$;
 REVOKE ALL ON FUNCTION add_quotes(job export_jobs) FROM PUBLIC;
+
+-- Stores what a route has answered about a job, or lets a person know why there is no answer. Only an unreadable answer
+-- is ever replaced.
+CREATE FUNCTION public.add_result(of_job uuid, route text, upload uuid, pages bigint[], why_missing text) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    answer answers;
+BEGIN
+    INSERT INTO answers AS known (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, about_job)
+    VALUES (gen_random_uuid(), job.tenant_id, job.destination_id, result_name(job, route), -1, -1, clock_timestamp(), of_job)
+    ON CONFLICT (destination_id, name, listed_bytes, listed_modified) DO UPDATE SET listed_at = excluded.listed_at, about_job = of_job
+    WHERE known.outcome = 'unreadable' RETURNING * INTO answer;
+    IF NOT FOUND THEN
+        RETURN;
+    ELSIF upload IS NOT NULL THEN
+        UPDATE answers SET (upload_id, bytes, sha256) = (SELECT id, bytes, sha256 FROM uploads WHERE id = upload), page_bytes = pages,
+                           reading = NULL, read_at = NULL, outcome = NULL, dismissed_by = NULL, dismissed_because = NULL, dismissed_at = NULL
+        WHERE id = answer.id;
+    ELSIF answer.upload_id IS NULL THEN
+        UPDATE answers SET read_at = clock_timestamp(), outcome = 'unreadable', problem = why_missing WHERE id = answer.id;
+        PERFORM settle_answer(answer.id);
+        PERFORM announce('answer.needs_person', tenant_id, destination_id, NULL, jsonb_build_object('answer', id, 'answer_name', name, 'outcome', outcome))
+        FROM answers WHERE id = answer.id AND needs_person AND NOT answer.needs_person;
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION add_result(of_job uuid, route text, upload uuid, pages bigint[], why_missing text) FROM PUBLIC;
+GRANT ALL ON FUNCTION add_result TO waybill_worker;
 
 -- Puts an event into the outbox for one channel, and returns the id of the entry.
 CREATE FUNCTION public.add_to_channel(event bigint, of_channel text) RETURNS uuid
@@ -2949,7 +3203,7 @@ END $$;
 REVOKE ALL ON FUNCTION advance_expected_file(destination uuid, seen_definition jsonb, seen_due timestamp with time zone, next_due timestamp with time zone, next_from timestamp with time zone) FROM PUBLIC;
 GRANT ALL ON FUNCTION advance_expected_file TO waybill_recovery;
 
--- Lets a set go on when one of its jobs ends.
+-- Lets a set or a run go on when one of its jobs ends.
 CREATE FUNCTION public.advance_set() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
@@ -2957,6 +3211,9 @@ CREATE FUNCTION public.advance_set() RETURNS trigger
 DECLARE
     of_set uuid := set_of(NEW);
 BEGIN
+    IF NEW.piece_of IS NOT NULL THEN
+        PERFORM end_piece(NEW, OLD.status);
+    END IF;
     -- A job that returns to the queue has its own wake-up, with its own delay. The set's job returns once it has built the files.
     IF of_set IS NOT NULL AND (NEW.status <> 'Queued' OR (NEW.member_of IS NULL AND NOT set_has_begun(of_set))) THEN
         PERFORM wake_set(of_set);
@@ -3184,7 +3441,7 @@ BEGIN
         job.tenant_id, job.destination_id, job.id,
         jsonb_strip_nulls(jsonb_build_object(
             'status', job.status, 'failure_reason', job.failure_reason, 'delivery_key', job.delivery_key,
-            'member_of', job.member_of, 'resends', job.resends,
+            'member_of', job.member_of, 'piece_of', job.piece_of, 'resends', job.resends,
             'awaits_standing_order', CASE WHEN job.status = 'Failed' THEN awaits_standing_order(job) END)));
 END $$;
 REVOKE ALL ON FUNCTION announce_state(job export_jobs) FROM PUBLIC;
@@ -3210,7 +3467,10 @@ BEGIN
         SELECT FROM answers AS answer JOIN destinations ON destinations.id = destination_id
         WHERE upload_id = upload
           AND (needs_person OR read_at IS NULL
-               OR listed_at + make_interval(secs => (coalesce(destinations.rules -> 'answers', answer.rules) ->> 'keep_seconds')::float8) > clock_timestamp()
+               OR listed_at + make_interval(secs => coalesce(
+                   (SELECT own ->> 'keep_seconds' FROM answer_readers_in(destinations.rules) AS own
+                    ORDER BY (outcome = 'read' AND reader_key(own) = reader_key(answer.rules)) IS TRUE DESC, own -> 'keep_seconds' DESC LIMIT 1),
+                   answer.rules ->> 'keep_seconds')::float8) > clock_timestamp()
                OR EXISTS (SELECT FROM answer_parts WHERE answer_id = answer.id AND has_open_refusals(job_id))));
 END $$;
 REVOKE ALL ON FUNCTION answer_is_needed(upload uuid) FROM PUBLIC;
@@ -3254,6 +3514,62 @@ END $$;
 REVOKE ALL ON FUNCTION answer_question(destination uuid, asked text, is_yes boolean, person text, why text) FROM PUBLIC;
 GRANT ALL ON FUNCTION answer_question TO waybill_api;
 
+-- The rules of each reader in a destination's rules, in their order.
+CREATE FUNCTION public.answer_readers_in(rules jsonb) RETURNS SETOF jsonb
+    LANGUAGE sql IMMUTABLE ROWS 2
+    BEGIN ATOMIC
+ SELECT jsonb_array_elements((jsonb_build_array(((rules -> 'answers'::text) - 'others'::text)) || COALESCE((rules #> '{answers,others}'::text[]), '[]'::jsonb))) AS jsonb_array_elements
+   WHERE (rules ? 'answers'::text);
+END;
+
+-- Whether each reader still lacks an answer: to one job, or without that to each file whose period ends between these
+-- times.
+CREATE FUNCTION public.answer_waits(destination uuid, of_job uuid, ends_after timestamp with time zone DEFAULT NULL::timestamp with time zone, ends_before timestamp with time zone DEFAULT 'infinity'::timestamp with time zone) RETURNS TABLE(job uuid, sent_at timestamp with time zone, period interval, began_at timestamp with time zone, is_silent boolean, silent_for tstzmultirange, lacks_answer boolean)
+    LANGUAGE plpgsql STABLE SECURITY DEFINER ROWS 2
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET enable_seqscan TO 'off'
+    SET jit TO 'off'
+    AS $$
+BEGIN
+    RETURN QUERY
+    SELECT sent.id, sent.at, reader.period, reader.began_at, reader.is_silent, reader.silent_for, CASE
+               WHEN said.result = 'refused' OR sent.at < reader.added_at THEN false
+               WHEN reader.is_silent THEN reader.must_decide AND (said.pending_rows > 0) IS TRUE
+               WHEN reader.must_decide AND (said.result <> 'received' AND said.pending_rows = 0) IS NOT TRUE THEN true
+               ELSE NOT reader.is_alone AND NOT EXISTS (
+                   SELECT FROM answer_parts AS part
+                   WHERE part.job_id = sent.id
+                     AND (SELECT outcome = 'read' AND coalesce(reader_key(rules) = ANY (reader.keys), true) FROM answers WHERE id = part.answer_id)
+                     AND (NOT reader.must_decide OR file_result IS DISTINCT FROM 'received' OR named_rows > 0 OR counted_accepted > 0) OFFSET 0) END
+    FROM readers_in_force(destination) AS reader
+    CROSS JOIN LATERAL (SELECT id, delivery_authorized_at FROM export_jobs WHERE id = of_job
+                        UNION ALL
+                        SELECT job_id, authorized_at FROM quotes
+                        WHERE of_job IS NULL AND destination_id = destination AND kind = 'key'
+                          AND authorized_at BETWEEN ends_after - reader.period AND ends_before - reader.period OFFSET 0) AS sent (id, at)
+    LEFT JOIN LATERAL (SELECT result, pending_rows FROM job_answers WHERE job_id = sent.id LIMIT 1) AS said ON true
+    -- Nothing is awaited for a file whose period had ended before its destination got the reader.
+    WHERE sent.at + reader.period > reader.began_at;
+END $$;
+REVOKE ALL ON FUNCTION answer_waits(destination uuid, of_job uuid, ends_after timestamp with time zone, ends_before timestamp with time zone) FROM PUBLIC;
+GRANT ALL ON FUNCTION answer_waits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- The query by whose row_key a person names the rows of a job's file. Of several, it is the one that the partner
+-- quotes.
+CREATE FUNCTION public.answered_query(of_job uuid) RETURNS text
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    RETURN (SELECT known.query FROM export_jobs AS job JOIN destinations ON destinations.id = job.destination_id, rows_carried_by(job)
+            JOIN row_batches AS batch ON batch.id = batch_id JOIN row_records AS known ON known.id = batch.record_id
+            WHERE job.id = of_job AND known.retired_at IS NULL ORDER BY known.query = rules #>> '{answers,query}' DESC, known.id LIMIT 1);
+END $$;
+REVOKE ALL ON FUNCTION answered_query(of_job uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION answered_query TO waybill_corrector;
+
 -- The answers that were fetched since the latest restore, and fit no delivery.
 CREATE FUNCTION public.answers_about_forgotten_files(destination uuid) RETURNS SETOF text
     LANGUAGE sql STABLE
@@ -3263,6 +3579,18 @@ CREATE FUNCTION public.answers_about_forgotten_files(destination uuid) RETURNS S
       AND EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id AND why_untied = 'fits_none')
 $$;
 REVOKE ALL ON FUNCTION answers_about_forgotten_files(destination uuid) FROM PUBLIC;
+
+-- The people on whose word some of a job's answers rest.
+CREATE FUNCTION public.answers_added_by(of_job uuid) RETURNS text
+    LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    RETURN (SELECT string_agg(DISTINCT (SELECT added_by FROM answers WHERE id = answer_id), ' and ') FROM parts_of_job(of_job));
+END $$;
+REVOKE ALL ON FUNCTION answers_added_by(of_job uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION answers_added_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 -- Brings is_current in line with held, for at most 16,384 rows of a batch.
 CREATE FUNCTION public.apply_row_batch(batch public.row_batches) RETURNS void
@@ -3282,8 +3610,9 @@ BEGIN
     PERFORM owe_again(batch, array_agg(key), array_agg(digest)) FROM row_entries
     WHERE batch.counts_debts AND batch_id = batch.id AND position >> 14 = chunk AND position <@ (part - batch.held) AND released_by IS NULL;
     -- Only a file that has passed cutoff 2 can turn out to have arrived.
-    IF NOT EXISTS (SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at IS NOT NULL) THEN
+    IF NOT EXISTS (SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at IS NOT NULL) AND NOT is_of_piece(batch) THEN
         DELETE FROM row_entries WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ (part - batch.held);
+        DELETE FROM row_labels WHERE batch_id = batch.id AND position >= lower(part) AND position < upper(part) AND position <@ (part - batch.held);
         DELETE FROM row_amounts WHERE batch_id = batch.id AND position >= lower(part) AND position < upper(part) AND position <@ (part - batch.held);
     END IF;
     PERFORM choose_current(keys);
@@ -3443,18 +3772,28 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION authors_of(own export_jobs) FROM PUBLIC;
 
+-- For a round that a person has asked for: makes every result due that is missing or unreadable.
+CREATE FUNCTION public.await_unread_results(destination uuid) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    INSERT INTO awaited_results (job_id, destination_id)
+    SELECT DISTINCT about_job, destination FROM answers
+    WHERE destination_id = destination AND needs_person AND outcome = 'unreadable' AND about_job IS NOT NULL
+    ON CONFLICT (job_id) DO UPDATE SET since = excluded.since;
+    UPDATE awaited_results SET next_at = '-infinity' WHERE destination_id = destination;
+END $$;
+REVOKE ALL ON FUNCTION await_unread_results(destination uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION await_unread_results TO waybill_worker;
+
 -- How many delivered files the partner may still answer within the agreed time, and when the last of those times ends.
 CREATE FUNCTION public.awaited_answers(destination uuid, OUT files bigint, OUT until timestamp with time zone) RETURNS record
     LANGUAGE plpgsql STABLE
     AS $$
 BEGIN
     SELECT count(DISTINCT job_id), max(ends_at) INTO files, until
-    FROM (SELECT sent.job_id, sent.authorized_at + period AS ends_at
-          FROM public.destinations, make_interval(secs => (rules #>> '{answers,period_seconds}')::float8) AS period, public.quotes AS sent
-          WHERE destinations.id = destination AND sent.destination_id = destination AND sent.kind = 'key'
-            AND sent.authorized_at > statement_timestamp() - period
-            AND NOT EXISTS (SELECT FROM public.job_answers
-                            WHERE job_id = sent.job_id AND result <> 'received' AND (result = 'refused' OR pending_rows = 0))
+    FROM (SELECT job AS job_id, sent_at + period AS ends_at FROM public.answer_waits(destination, NULL, statement_timestamp()) WHERE lacks_answer OR is_silent
           UNION ALL
           SELECT job_id, looks.until FROM public.looks
           WHERE ended_at IS NULL AND destination_id = destination AND purpose = 'acknowledgment' AND looks.until > statement_timestamp()) AS awaited
@@ -3500,7 +3839,9 @@ BEGIN
     WITH judged AS MATERIALIZED (
         SELECT place, standing, digest <> digests[place] AS differs,
                -- A file that was built since the balance began may have a newer version than the balance sees.
-               standing IS NULL OR coalesce(own.send = 'changes' AND digest <> digests[place] AND built_at < own.began_at, false) AS is_new
+               standing IS NULL OR coalesce(own.send = 'changes' AND digest <> digests[place] AND built_at < own.began_at
+                                            AND (standing = 'delivered' OR NOT has_come_back(
+                                                keys[place], (SELECT batch_id FROM row_entries WHERE key = keys[place] AND is_current))), false) AS is_new
         FROM standing_of_rows(keys))
     SELECT ARRAY(SELECT place FROM judged WHERE is_new), (
         SELECT jsonb_agg(tally) FROM (
@@ -3524,7 +3865,7 @@ END $$;
 REVOKE ALL ON FUNCTION balance_rows(named bigint, is_ordinary boolean, keys uuid[], digests bigint[], amounts numeric[], currencies text[], OUT tallies jsonb, OUT found_places integer[]) FROM PUBLIC;
 GRANT ALL ON FUNCTION balance_rows TO waybill_worker;
 
--- True of a batch that was delivered or skipped, or that had nothing to send.
+-- True of a batch that was delivered or skipped, that had nothing to send, or whose rows have all gone to pieces.
 CREATE FUNCTION public.batch_has_arrived(batch public.row_batches) RETURNS boolean
     LANGUAGE plpgsql STABLE SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
@@ -3533,7 +3874,8 @@ BEGIN
     RETURN batch.built_at IS NOT NULL AND (
         batch.kind = 'skip'
         OR EXISTS (SELECT FROM carriers_of(batch) WHERE fate_of_rows(job) = 'arrived') AND NOT (standing_of_batch(batch)).is_open
-        OR batch.rows_taken = 0 AND EXISTS (SELECT FROM export_jobs WHERE id = batch.job_id AND rejection ->> 'code' = 'nothing_to_send'));
+        OR batch.rows_taken = 0 AND EXISTS (SELECT FROM export_jobs JOIN deliveries USING (tenant_id, delivery_key)
+                                            WHERE id = batch.job_id AND (rejection ->> 'code' = 'nothing_to_send' OR last_piece IS NOT NULL)));
 END $$;
 REVOKE ALL ON FUNCTION batch_has_arrived(batch row_batches) FROM PUBLIC;
 GRANT ALL ON FUNCTION batch_has_arrived TO waybill_worker;
@@ -3697,7 +4039,7 @@ BEGIN
                            AND (publish_intended_at < (SELECT max(publish_intended_at) FROM sent WHERE publish_intended_at < period_began)
                                 OR EXISTS (SELECT FROM public.job_answers WHERE job_id = sent.id AND result <> 'received'))) AS place
             FROM sent)
-        SELECT id FROM ranked WHERE place = 1 ORDER BY publish_intended_at DESC LIMIT 10);
+        SELECT id FROM ranked WHERE place = 1 OR public.has_unknown_age(answer) ORDER BY publish_intended_at DESC LIMIT 10);
 END $$;
 REVOKE ALL ON FUNCTION best_fits(answer answers, jobs uuid[]) FROM PUBLIC;
 
@@ -3786,11 +4128,9 @@ CREATE FUNCTION public.cancel_members(named uuid, person text, why text) RETURNS
     AS $$
 DECLARE
     of_set uuid := (SELECT public.set_of(one) FROM public.export_jobs AS one WHERE id = named AND member_of IS NULL);
-    member public.export_jobs;
-    request uuid;
 BEGIN
     IF of_set IS NULL THEN
-        RETURN 'Done';
+        RETURN public.cancel_pieces(named, person, why);
     END IF;
     -- Cutoff 2 of a member waits for these locks, or the next statement sees it.
     PERFORM FROM public.export_jobs WHERE member_of = of_set ORDER BY id FOR NO KEY UPDATE;
@@ -3800,16 +4140,54 @@ BEGIN
     ELSIF EXISTS (SELECT FROM public.export_jobs AS one WHERE member_of = of_set AND public.job_is_held(one)) THEN
         RETURN 'HistoryUnknown';
     END IF;
-    FOR member IN SELECT * FROM public.export_jobs WHERE member_of = of_set AND status IN ('Queued', 'Running') AND stop_request_id IS NULL LOOP
-        request := gen_random_uuid();
-        INSERT INTO public.cancellation_requests (tenant_id, id, job_id, requested_by, reason, outcome, found_status, found_attempt_id, found_attempt_count)
-        VALUES (member.tenant_id, request, member.id, person, why,
-                CASE member.status WHEN 'Queued' THEN 'CanceledWhileQueued' ELSE 'StopRequested' END,
-                member.status, member.attempt_id, member.attempt_count);
-        UPDATE public.export_jobs SET status = 'Canceled', cancellation_request_id = request WHERE id = member.id AND status = 'Queued';
-        UPDATE public.export_jobs SET stop_request_id = request WHERE id = member.id AND status = 'Running';
-    END LOOP;
+    PERFORM public.cancel_part(member, person, why) FROM public.export_jobs AS member
+    WHERE member_of = of_set AND status IN ('Queued', 'Running') AND stop_request_id IS NULL;
     RETURN 'Done';
+END $$;
+
+-- Cancels a member with its set, or a piece with its run. The caller holds the job's lock.
+CREATE FUNCTION public.cancel_part(job public.export_jobs, person text, why text) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    request uuid := gen_random_uuid();
+BEGIN
+    INSERT INTO public.cancellation_requests (tenant_id, id, job_id, requested_by, reason, outcome, found_status, found_attempt_id,
+                                              found_attempt_count, found_delivery_authorized_at)
+    VALUES (job.tenant_id, request, job.id, person, why,
+            CASE job.status WHEN 'Queued' THEN 'CanceledWhileQueued' WHEN 'Running' THEN 'StopRequested' ELSE 'AlreadyEnded' END,
+            job.status, job.attempt_id, job.attempt_count, job.delivery_authorized_at);
+    IF job.status = 'Queued' THEN
+        UPDATE public.export_jobs SET status = 'Canceled', cancellation_request_id = request WHERE id = job.id;
+    ELSIF job.status = 'Running' THEN
+        UPDATE public.export_jobs SET stop_request_id = request WHERE id = job.id;
+    END IF;
+END $$;
+
+-- Cancels those pieces of a run that have not left. TooLate says that others have, or may have. The caller holds the
+-- lock of the named job.
+CREATE FUNCTION public.cancel_pieces(named uuid, person text, why text) RETURNS text
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    own public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = named);
+    run uuid := coalesce(own.replaces_job_id, named);
+BEGIN
+    PERFORM public.wake_set(own.piece_of) WHERE own.piece_of IS NOT NULL;
+    IF NOT EXISTS (SELECT FROM public.export_jobs WHERE piece_of = run) THEN
+        RETURN 'Done';
+    END IF;
+    -- Cutoff 2 of a piece waits for these locks, or the next statement sees it.
+    PERFORM FROM public.export_jobs WHERE piece_of = run AND status IN ('Queued', 'Running', 'Failed') ORDER BY id FOR NO KEY UPDATE;
+    IF EXISTS (SELECT FROM public.export_jobs AS one WHERE piece_of = run AND status IN ('Queued', 'Running') AND public.job_is_held(one)) THEN
+        RETURN 'HistoryUnknown';
+    END IF;
+    -- A piece that has failed after its publish stays a problem, so that it is never called canceled.
+    PERFORM public.cancel_part(one, person, why) FROM public.export_jobs AS one
+    WHERE piece_of = run AND stop_request_id IS NULL
+      AND (status IN ('Queued', 'Running') OR (status = 'Failed' AND (public.arrival_of(one)).arrival = 'never'));
+    PERFORM public.wake_set(run);
+    RETURN CASE WHEN public.pieces_have_begun(run) THEN 'TooLate' ELSE 'Done' END;
 END $$;
 
 -- The jobs whose files have rows of a batch: the one that built it, the members of its set, replacements and resends.
@@ -3922,10 +4300,13 @@ BEGIN
            OR CASE WHEN due_at > tried_at AND due_at < clock_timestamp()
               THEN due_at < clock_timestamp() - interval '30 seconds'
                    OR NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = own.id AND status = 'Queued')
-              ELSE tried_at < clock_timestamp() - make_interval(secs => greatest((rules #>> '{answers,every_seconds}')::float8, CASE WHEN EXISTS (
-                  SELECT FROM quotes WHERE destination_id = own.id AND kind = 'key'
-                    AND authorized_at > statement_timestamp() - make_interval(secs => (rules #>> '{answers,period_seconds}')::float8))
-                  THEN 0 ELSE 3600 END)) END)
+              ELSE EXISTS (
+                  SELECT FROM readers_in_force(own.id) AS reader
+                  WHERE tried_at < clock_timestamp() - reader.every AND (tried_at < clock_timestamp() - interval '1 hour' OR EXISTS (
+                      SELECT FROM quotes WHERE destination_id = own.id AND kind = 'key'
+                        -- Silence needs a listing after the period, which begins only with the publish.
+                        AND authorized_at > least(statement_timestamp() - period,
+                                                  CASE WHEN is_silent THEN coalesce(upper(silent_for), reader.began_at - period) - interval '10 minutes' END)))) END)
     ORDER BY tried_at NULLS FIRST LIMIT 1 FOR UPDATE OF folder SKIP LOCKED;
     UPDATE answer_folders SET token = new_token, expires_at = clock_timestamp() + lease, tried_at = clock_timestamp() WHERE destination_id = destination;
 END $$;
@@ -3989,7 +4370,7 @@ CREATE FUNCTION public.clear_of_purge(known public.row_records) RETURNS timestam
     RETURN ((known).purged_until + ((statement_timestamp() - (known).purged_until) / (2)::double precision));
 REVOKE ALL ON FUNCTION clear_of_purge(known row_records) FROM PUBLIC;
 
--- The one change of state outside allowed_transitions, possible only for a job that a restore affected.
+-- A change of state outside allowed_transitions, possible only for a job that a restore affected.
 CREATE FUNCTION public.close_held_job(tenant uuid, job uuid) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'pg_temp'
@@ -4122,7 +4503,7 @@ BEGIN
         SELECT totals_of(senders_of(one))
         FROM (SELECT one FROM export_jobs AS one
               WHERE destination_id = own.destination_id AND status = 'Completed' AND member_of IS NULL AND resends IS NULL
-                AND NOT delivery_forgotten AND delivery_key <> own.delivery_key
+                AND NOT delivery_forgotten AND completed_by_pieces IS NULL AND delivery_key <> own.delivery_key
                 -- One file of a set cannot be compared with whole sets.
                 AND own.member_of IS NULL
               ORDER BY created_at DESC, id DESC LIMIT most) AS last));
@@ -4130,6 +4511,22 @@ END $$;
 REVOKE ALL ON FUNCTION compare_with_last(named uuid, most integer) FROM PUBLIC;
 GRANT ALL ON FUNCTION compare_with_last TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
+
+-- Moves a run from Queued to Completed if all its pieces have arrived. No login may take that edge by itself.
+CREATE FUNCTION public.complete_run(named uuid) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    own export_jobs;
+BEGIN
+    SELECT * INTO own FROM export_jobs WHERE id = named FOR NO KEY UPDATE;
+    UPDATE export_jobs SET status = 'Completed', completed_by_pieces = true
+    WHERE id = named AND (SELECT NOT job_is_held(own) AND describe_pieces(own) ->> 'next' = 'complete');
+    RETURN FOUND;
+END $$;
+REVOKE ALL ON FUNCTION complete_run(named uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION complete_run TO waybill_worker;
 
 -- After a recovery, lets a record of rows go on once the partner's answers are read, unless one is about a file that no
 -- journal had.
@@ -4396,6 +4793,26 @@ CREATE FUNCTION public.debts_in(of_record integer) RETURNS SETOF public.row_debt
 $$;
 REVOKE ALL ON FUNCTION debts_in(of_record integer) FROM PUBLIC;
 
+-- The debts of a piece's batch. It looks them up by their keys, because thousands of other batches may have debts too.
+CREATE FUNCTION public.debts_of_piece(batch public.row_batches) RETURNS TABLE(key uuid, why text, needs_person boolean, is_carried boolean)
+    LANGUAGE plpgsql STABLE ROWS 10
+    AS $$
+BEGIN
+    IF batch.returned_at IS NULL AND NOT batch.was_passed AND NOT batch.has_debts THEN
+        RETURN;
+    END IF;
+    RETURN QUERY
+    SELECT one.key, CASE WHEN one.is_missing THEN 'missing' ELSE one.why END, one.needs_person, coalesce(carrier.is_open, false)
+    FROM (SELECT (debt).carried_by, array_agg(debt) AS debts
+          FROM (SELECT (SELECT own FROM row_debts AS own WHERE own.key = entry.key) AS debt FROM row_entries AS entry WHERE batch_id = batch.id OFFSET 0) AS found
+          WHERE (debt).owed_by @> batch.id GROUP BY 1) AS owed
+    LEFT JOIN LATERAL (SELECT arrived_rows(other) AS arrived, is_open AND id <> batch.id AND isempty(returning_rows(other)) AS is_open
+                       FROM row_batches AS other WHERE id = owed.carried_by OFFSET 0) AS carrier ON true
+    CROSS JOIN LATERAL (SELECT * FROM unnest(owed.debts) WHERE NOT coalesce(position <@ carrier.arrived, false) OFFSET 0) AS one
+    WHERE one.is_missing OR (SELECT retired_at IS NULL FROM row_records WHERE id = batch.record_id);
+END $$;
+REVOKE ALL ON FUNCTION debts_of_piece(batch row_batches) FROM PUBLIC;
+
 -- Sends or writes off the rows that balances have found and that no run would take.
 CREATE FUNCTION public.decide_balanced_rows(of_record integer, sends boolean, person text, words_of_person text) RETURNS integer
     LANGUAGE plpgsql SECURITY DEFINER
@@ -4507,6 +4924,11 @@ DECLARE
 BEGIN
     state := state_with_rows(tenant, key, file.state, file.job);
     job := file.job;
+    IF (state = 'failed' AND is_left_to_its_run(job))
+       OR (state IN ('dismissed', 'canceled') AND (SELECT pieces_owe_rows(original_job_id) FROM deliveries
+                                                   WHERE tenant_id = tenant AND delivery_key = key AND last_piece IS NOT NULL)) THEN
+        state := 'rows_to_follow';
+    END IF;
     is_late := file.is_late AND state = file.state;
     IF state <> file.state AND caller_is_0_3_0() THEN
         -- With these states, such a host neither announces the problem nor closes it.
@@ -4534,6 +4956,40 @@ BEGIN
                 'awaits_approval', public.awaits_approval(kept))
             FROM public.kept_files AS kept WHERE job_id = named);
 END $$;
+
+-- How far the pieces of a run have come, and what the run does next. Null for any other job.
+CREATE FUNCTION public.describe_pieces(own public.export_jobs) RETURNS jsonb
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    SET jit TO 'off'
+    SET enable_seqscan TO 'off'
+    AS $$
+DECLARE
+    delivery deliveries := (SELECT one FROM deliveries AS one WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key);
+    run uuid := delivery.original_job_id;
+    created record;
+    rest record;
+BEGIN
+    IF delivery.last_piece IS NULL THEN
+        RETURN NULL;
+    END IF;
+    SELECT count(*) FILTER (WHERE replaces_job_id IS NULL) AS pieces, coalesce(sum(row_count) FILTER (WHERE status = 'Completed'), 0) AS rows
+    INTO created FROM export_jobs WHERE piece_of = run;
+    SELECT count(*) AS pieces, count(*) FILTER (WHERE standing = 'under_way') AS under_way, count(*) FILTER (WHERE standing = 'failed') AS failed,
+           count(*) FILTER (WHERE standing = 'unknown') AS unknown, count(*) FILTER (WHERE standing = 'unsent') AS unsent,
+           -- Later pieces have taken the place of these.
+           count(*) FILTER (WHERE standing = 'postponed' AND (own.status = 'Completed' OR ended_at < delivery.pieces_built_at)) AS followed
+    INTO rest FROM undelivered_pieces(run);
+    RETURN (to_jsonb(rest) - 'pieces' - 'followed') || jsonb_build_object(
+        'total', greatest(delivery.planned_pieces, created.pieces) - rest.followed, 'delivered', created.pieces - rest.pieces,
+        'delivered_rows', created.rows, 'last_number', delivery.last_piece, 'has_begun', pieces_have_begun(run),
+        'problems', ARRAY(SELECT to_jsonb(one) FROM troubled_pieces(own, 5) AS one),
+        'next', CASE WHEN own.status <> 'Queued' THEN NULL WHEN rest.under_way > 0 THEN 'wait'
+                     ELSE next_step_of_run(own, delivery, delivery.planned_pieces - created.pieces) END);
+END $$;
+REVOKE ALL ON FUNCTION describe_pieces(own export_jobs) FROM PUBLIC;
+GRANT ALL ON FUNCTION describe_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 -- What a destination owes, how far it has delivered, and what its last balance found.
 CREATE FUNCTION public.describe_record_of(destination uuid) RETURNS jsonb
@@ -4578,7 +5034,7 @@ BEGIN
         'queries', ARRAY(
             SELECT jsonb_build_object(
                 'query', known.query, 'send', batch.send, 'taken', rows_taken, 'deferred', rows_deferred,
-                'withheld', rows_read - rows_taken - rows_deferred - rows_left, 'left_owed', rows_left,
+                'withheld', CASE WHEN own.piece_of IS NULL THEN rows_read - rows_taken - rows_deferred - rows_left ELSE 0 END, 'left_owed', rows_left,
                 'withholds_taken', known.retired_at IS NULL AND (
                     SELECT true FROM row_entries WHERE batch_id = batch.id AND position <@ carried.positions AND is_current LIMIT 1) IS NOT NULL,
                 'gone', CASE fate WHEN 'pending' THEN rows_gone ELSE 0 END, 'delivered_until', since, 'is_complete', built_at IS NOT NULL,
@@ -4629,7 +5085,8 @@ CREATE FUNCTION public.discard_kept_file() RETURNS trigger
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
 BEGIN
-    IF OLD.resends IS NOT NULL OR set_of(OLD) IS NOT NULL THEN
+    IF coalesce(OLD.resends, OLD.piece_of, set_of(OLD)) IS NOT NULL
+       OR (SELECT last_piece FROM deliveries WHERE tenant_id = OLD.tenant_id AND delivery_key = OLD.delivery_key) IS NOT NULL THEN
         RAISE EXCEPTION 'job % sends a file that was built before, so its terms cannot change', OLD.id USING ERRCODE = 'WB004';
     ELSIF (NEW.scope, NEW.destination_id) <> (OLD.scope, OLD.destination_id) THEN
         IF OLD.destination_id <> NEW.destination_id
@@ -4650,6 +5107,9 @@ CREATE FUNCTION public.dismiss_answer(tenant uuid, of_answer uuid, person text, 
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
 BEGIN
+    IF EXISTS (SELECT FROM unread_results WHERE answer_id = of_answer) THEN
+        RETURN 'ResultUnknown';
+    END IF;
     UPDATE answers SET needs_person = false, dismissed_by = person, dismissed_because = reason, dismissed_at = clock_timestamp()
     WHERE tenant_id = tenant AND id = of_answer AND needs_person;
     RETURN CASE WHEN FOUND THEN 'Dismissed' WHEN EXISTS (SELECT FROM answers WHERE tenant_id = tenant AND id = of_answer) THEN 'NothingToDismiss'
@@ -4667,6 +5127,7 @@ CREATE FUNCTION public.dismiss_earlier_answers(tenant uuid, of_answer uuid, pers
         UPDATE answers AS earlier SET needs_person = false, dismissed_by = person, dismissed_because = reason, dismissed_at = clock_timestamp()
         FROM answers AS named
         WHERE named.tenant_id = tenant AND named.id = of_answer AND earlier.destination_id = named.destination_id AND earlier.needs_person
+          AND earlier.id NOT IN (SELECT answer_id FROM unread_results) AND of_answer NOT IN (SELECT answer_id FROM unread_results)
           AND earlier.listed_at < named.listed_at AND earlier.listed_modified <= named.listed_modified
         RETURNING 1)
     SELECT count(*) FROM dismissed
@@ -4718,8 +5179,46 @@ END $$;
 REVOKE ALL ON FUNCTION dismiss_problem(tenant uuid, named uuid, person text, reason text, OUT outcome text, OUT found_state text, OUT found_job uuid) FROM PUBLIC;
 GRANT ALL ON FUNCTION dismiss_problem TO waybill_api;
 
--- Why a part may not be about the one job that it fits. repeated: the same was said of another job. after_loss: a
--- forgotten job may fit too. other_rows: the file had none of its rows.
+-- Dismisses the unreadable answer that this one stands for, and the copies that did not mend it.
+CREATE FUNCTION public.dismiss_replaced_answers(added public.answers) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    -- A host may be trying to read one of them again.
+    UPDATE public.answers SET needs_person = false, dismissed_by = added.added_by, dismissed_at = clock_timestamp(),
+                              dismissed_because = format('The answer %s stands for it.', added.id)
+    WHERE destination_id = added.destination_id AND needs_person AND outcome IS DISTINCT FROM 'read' AND added.stands_for IN (id, stands_for);
+END $$;
+REVOKE ALL ON FUNCTION dismiss_replaced_answers(added answers) FROM PUBLIC;
+
+-- Moves consecutive rows of a batch to other batches, each of which begins at one of these positions.
+CREATE FUNCTION public.divide_batch(whole bigint, parts bigint[], starts integer[], until integer) RETURNS void
+    LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
+    AS $$
+DECLARE
+    keys uuid[];
+BEGIN
+    WITH moved AS (
+        UPDATE row_entries SET batch_id = parts[width_bucket(position, starts)], position = position - starts[width_bucket(position, starts)]
+        WHERE batch_id = whole AND position >> 14 BETWEEN starts[1] >> 14 AND until >> 14 AND position >= starts[1] AND position < until
+        RETURNING key)
+    SELECT coalesce(array_agg(key), '{}') INTO keys FROM moved;
+    UPDATE row_amounts SET batch_id = parts[width_bucket(position, starts)], position = position - starts[width_bucket(position, starts)]
+    WHERE batch_id = whole AND position >= starts[1] AND position < until;
+    UPDATE row_labels SET batch_id = parts[width_bucket(position, starts)], position = position - starts[width_bucket(position, starts)]
+    WHERE batch_id = whole AND position >= starts[1] AND position < until;
+    IF EXISTS (SELECT FROM row_debts WHERE carried_by = whole) THEN
+        UPDATE row_debts SET carried_by = parts[width_bucket(position, starts)], position = position - starts[width_bucket(position, starts)]
+        WHERE key = ANY (keys) AND carried_by + 0 = whole;
+    END IF;
+    UPDATE row_batches SET rows_taken = rows_taken - cardinality(keys), rows_dropped = 0 WHERE id = whole;
+END $$;
+REVOKE ALL ON FUNCTION divide_batch(whole bigint, parts bigint[], starts integer[], until integer) FROM PUBLIC;
+
+-- Why a part may not be about the one job that it fits. repeated: the same was said of another job. fits_several: its
+-- labels also fit the file that this one replaces. after_loss: a forgotten job may fit too. other_rows: the file had
+-- none of its rows.
 CREATE FUNCTION public.doubt_about(answer public.answers, part public.answer_parts) RETURNS text
     LANGUAGE plpgsql STABLE
     AS $$
@@ -4728,7 +5227,7 @@ DECLARE
     is_shared boolean := part.tied_by IN ('name', 'stem')
                          AND EXISTS (SELECT FROM public.destinations WHERE id = job.destination_id AND contract @> '{"names_reused": true}');
     copies uuid[] := ARRAY(SELECT id FROM public.answers
-                           WHERE destination_id = answer.destination_id AND sha256 = answer.sha256 AND id <> answer.id AND outcome = 'read'
+                           WHERE answer.about_job IS NULL AND destination_id = answer.destination_id AND sha256 = answer.sha256 AND id <> answer.id AND outcome = 'read'
                              -- The word may stand in the answer's name.
                              AND EXISTS (SELECT FROM public.answer_parts WHERE answer_id = answers.id AND quote IS NOT DISTINCT FROM part.quote));
     named record;
@@ -4743,11 +5242,14 @@ BEGIN
           AND (SELECT bool_and(earlier.job_id <> job.id) FROM public.findings_about(said.row_digest) AS before JOIN public.answer_parts AS earlier ON earlier.id = before.part_id
                WHERE before.result = 'refused' AND earlier.answer_id <> answer.id)) THEN
         RETURN 'repeated';
-    ELSIF (is_shared OR part.tied_by = 'rows') AND public.was_lost_since(job.publish_intended_at) THEN
+    ELSIF (is_shared OR part.tied_by IN ('rows', 'labels')) AND public.was_lost_since(job.publish_intended_at) THEN
         RETURN 'after_loss';
-    ELSIF part.named_rows > 0 AND part.tied_by <> 'rows' AND (is_shared OR part.file_result IS NULL) THEN
+    -- Nothing comes back from a file that has failed.
+    ELSIF part.named_rows > 0 AND part.tied_by <> 'request' AND NOT answer.rules ? 'reads_returns' AND public.labels_fit_another_file(job, part.id) THEN
+        RETURN 'fits_several';
+    ELSIF part.named_rows > 0 AND part.tied_by NOT IN ('rows', 'labels') AND (is_shared OR part.file_result IS NULL) THEN
         named := public.count_named_rows(job, ARRAY[part.id], answer.rules ->> 'query');
-        RETURN CASE WHEN named.own = 0 AND named.strangers > 0 THEN 'other_rows' END;
+        RETURN CASE WHEN named.own = 0 AND named.strangers > 0 AND NOT EXISTS (SELECT FROM public.labeled_rows(job, part.id)) THEN 'other_rows' END;
     END IF;
     RETURN NULL;
 END $$;
@@ -4860,6 +5362,34 @@ CREATE FUNCTION public.end_of_backup() RETURNS timestamp with time zone
 $$;
 REVOKE ALL ON FUNCTION end_of_backup() FROM PUBLIC;
 
+-- Closes the batch of a delivered piece, and wakes the run after its last piece.
+CREATE FUNCTION public.end_piece(piece public.export_jobs, was text) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    -- The next build would find the same, but every report until then would have to ask about each piece.
+    UPDATE row_batches SET is_open = false
+    WHERE (was, piece.status) = ('Delivering', 'Completed')
+      AND id = (SELECT id FROM row_batches WHERE job_id = piece.id AND held = '{[0,)}' FOR NO KEY UPDATE SKIP LOCKED);
+    -- A cancellation wakes the run once, however many pieces it ends.
+    PERFORM wake_set(piece.piece_of)
+    WHERE piece.status NOT IN ('Queued', 'Canceled') AND NOT has_queued_piece(piece.piece_of);
+END $$;
+REVOKE ALL ON FUNCTION end_piece(piece export_jobs, was text) FROM PUBLIC;
+
+-- Lets the next report of an archive have parts of its own. In one part, counts would add up, and a refusal would hide
+-- an acceptance.
+CREATE FUNCTION public.end_report(of_answer uuid, token uuid) RETURNS void
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    UPDATE answer_parts SET grouped_by = 'ended ' || number
+    WHERE answer_id = (SELECT id FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE)
+      AND grouped_by <> 'ended ' || number
+$$;
+REVOKE ALL ON FUNCTION end_report(of_answer uuid, token uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION end_report TO waybill_worker;
+
 -- Gives a destination that is enabled again its schedules and expected files back. Each schedule goes on where its last
 -- period ended.
 CREATE FUNCTION public.end_retirement() RETURNS trigger
@@ -4910,7 +5440,8 @@ DECLARE
     parts bigint[] := ARRAY(SELECT part.id FROM answers JOIN answer_parts AS part ON part.answer_id = answers.id WHERE upload_id = NEW.id);
 BEGIN
     UPDATE answer_parts SET file_reason = NULL WHERE id = ANY (parts);
-    UPDATE answer_rows SET words = NULL, reason = NULL WHERE part_id = ANY (parts) AND result <> 'accepted';
+    UPDATE answer_rows SET words = NULL, reason = NULL WHERE part_id = ANY (parts) AND num_nonnulls(words, reason) > 0;
+    UPDATE answer_notices SET reason = NULL WHERE part_id = ANY (parts);
     RETURN NULL;
 END $$;
 
@@ -5008,7 +5539,7 @@ CREATE FUNCTION public.expected_delivery(destination uuid, later_than timestamp 
           SELECT one.* FROM public.deliveries JOIN public.export_jobs AS one ON one.id = original_job_id
           WHERE deliveries.tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND deadline = due
             AND destination_id = destination) AS job
-    WHERE replaces_job_id IS NULL AND member_of IS NULL AND resends IS NULL AND status NOT IN ('Canceled', 'Stopped')
+    WHERE replaces_job_id IS NULL AND member_of IS NULL AND piece_of IS NULL AND resends IS NULL AND status NOT IN ('Canceled', 'Stopped')
       -- A job that was due before this time began is an earlier file.
       AND NOT EXISTS (SELECT FROM public.deliveries
                       WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND deadline <= later_than)
@@ -5044,6 +5575,9 @@ BEGIN
        AND NOT EXISTS (SELECT FROM export_jobs WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND status = 'Completed') THEN
         RETURN 'in_doubt';
     END IF;
+    IF job.piece_of IS NOT NULL THEN
+        RETURN CASE standing_of_piece(job) WHEN 'failed' THEN 'pending' ELSE 'returned' END;
+    END IF;
     -- A set can be completed only with the files that it has.
     RETURN CASE WHEN set_of(job) IS NOT NULL AND NOT set_has_ended(set_of(job)) AND set_given_up_by(set_of(job)) IS NULL
                 THEN 'pending' ELSE 'returned' END;
@@ -5066,6 +5600,8 @@ BEGIN
       AND (one).scope = (SELECT scope FROM public.export_jobs WHERE id = coalesce((one).replaces_job_id, (one).id))
       -- Its rows may be in another file by now.
       AND NOT EXISTS (SELECT FROM public.row_files WHERE upload_id = kept.upload_id AND public.obstacle_of_rows(batch_id, positions, (one).resends IS NOT NULL) IS NOT NULL)
+      -- A run that is called canceled has sent nothing, and never will.
+      AND ((one).piece_of IS NULL OR NOT EXISTS (SELECT FROM public.jobs_of_set((one).piece_of) WHERE (job).status IN ('Canceled', 'Stopped')))
       -- The file or its name may be what failed. A set and a resend have no other file to send.
       AND ((one).failure_reason IS DISTINCT FROM 'BuildFailed' OR (one).resends IS NOT NULL OR public.set_of(one) IS NOT NULL);
 END $$;
@@ -5140,6 +5676,10 @@ BEGIN
                       THEN 'rejected' ELSE 'nothing_to_send' END;
     ELSIF is_dismissed THEN
         state := 'dismissed';
+    ELSIF delivery.last_piece IS NOT NULL AND own.status IN ('Failed', 'Rejected')
+          AND (own.rejection ->> 'code' = 'pieces_incomplete' OR NOT is_owed(delivery)) THEN
+        -- Each missing piece was given up, or is a problem of its own.
+        state := 'dismissed';
     ELSIF (own.status IN ('Canceled', 'Stopped') OR NOT is_owed(delivery)) AND NOT set_has_begun(delivery.original_job_id) THEN
         state := 'canceled';
     ELSIF own.resends IS NOT NULL AND own.publish_intended_at IS NULL AND NOT set_has_begun(delivery.original_job_id)
@@ -5176,12 +5716,12 @@ BEGIN
             SELECT * FROM public.export_jobs WHERE destination_id = chosen.id AND created_at >= since AND created_at < before OFFSET 0) AS own
         WHERE own.tenant_id = tenant),
     original AS (
-        SELECT one.id, one.destination_id, one.delivery_key, one.status, one.created_at AS due
+        SELECT one.id, one.destination_id, one.delivery_key, one.status, one.completed_by_pieces, one.created_at AS due
         FROM created AS one
-        WHERE one.occurrence IS NULL AND one.not_before IS NULL AND one.replaces_job_id IS NULL AND one.member_of IS NULL
+        WHERE one.occurrence IS NULL AND one.not_before IS NULL AND one.replaces_job_id IS NULL AND one.member_of IS NULL AND one.piece_of IS NULL
           AND (SELECT true FROM public.deliveries WHERE original_job_id = one.id AND deadline IS NOT NULL) IS NULL
         UNION ALL
-        SELECT one.id, one.destination_id, one.delivery_key, one.status, coalesce(one.occurrence, greatest(one.created_at, one.not_before))
+        SELECT one.id, one.destination_id, one.delivery_key, one.status, one.completed_by_pieces, coalesce(one.occurrence, greatest(one.created_at, one.not_before))
         FROM public.export_jobs AS one
         WHERE one.tenant_id = tenant AND (one.occurrence IS NOT NULL OR one.not_before IS NOT NULL) AND one.replaces_job_id IS NULL
           AND coalesce(one.occurrence, greatest(one.created_at, one.not_before)) >= since
@@ -5189,13 +5729,15 @@ BEGIN
           AND (one.occurrence IS NOT NULL
                OR (SELECT deadline FROM public.deliveries WHERE tenant_id = tenant AND delivery_key = one.delivery_key) IS NULL)
         UNION ALL
-        SELECT one.id, one.destination_id, one.delivery_key, one.status, delivery.deadline
+        SELECT one.id, one.destination_id, one.delivery_key, one.status, one.completed_by_pieces, delivery.deadline
         FROM public.deliveries AS delivery JOIN public.export_jobs AS one ON one.id = delivery.original_job_id
         WHERE delivery.tenant_id = tenant AND delivery.deadline >= since AND delivery.deadline < before AND one.occurrence IS NULL),
     -- Nothing has gone wrong with most deliveries, and then the state of their one job is that of the delivery.
     judged AS MATERIALIZED (
         SELECT original.*,
                CASE WHEN NOT EXISTS (SELECT FROM public.problems WHERE tenant_id = tenant AND delivery_key = original.delivery_key)
+                         AND original.completed_by_pieces IS NULL AND original.id NOT IN (SELECT job_id FROM public.unread_results)
+                         AND (original.status <> 'Queued' OR (SELECT true FROM public.export_jobs WHERE piece_of = original.id LIMIT 1) IS NULL)
                          AND original.id NOT IN (SELECT job_id FROM public.row_batches WHERE has_debts AND job_id IS NOT NULL)
                          AND (original.status <> 'Canceled' OR (SELECT true FROM public.row_batches WHERE job_id = original.id LIMIT 1) IS NULL)
                     THEN CASE original.status WHEN 'Completed' THEN 'delivered' WHEN 'Queued' THEN 'waiting' WHEN 'Canceled' THEN 'canceled' END
@@ -5204,7 +5746,7 @@ BEGIN
     SELECT destination_id, due, plain_state, delivery_key, id, NULL::uuid, NULL::bigint FROM judged WHERE plain_state IS NOT NULL
     UNION ALL
     SELECT destination_id, due, now.state, delivery_key, now.job, NULL, NULL
-    FROM (SELECT * FROM judged WHERE plain_state IS NULL) AS other, public.delivery_state(tenant, delivery_key) AS now
+    FROM (SELECT * FROM judged WHERE plain_state IS NULL) AS other, public.state_with_pieces(tenant, delivery_key) AS now
     UNION ALL
     SELECT missing.destination_id, missing.due_at, coalesce(missing.closed_as, 'missing'), NULL, NULL, missing.id, NULL
     FROM public.problems AS missing
@@ -5230,7 +5772,7 @@ BEGIN
         FROM export_jobs AS other
         WHERE other.tenant_id = one.tenant_id AND other.delivery_key = one.delivery_key
           AND (other.status IN ('Completed', 'OutcomeUnknown', 'Delivering') OR (other.status = 'Failed' AND fate_of_rows(other) = 'in_doubt'))) AS key
-    WHERE one.destination_id = destination AND one.created_at < before
+    WHERE one.destination_id = destination AND one.created_at < before AND one.completed_by_pieces IS NULL
       AND time_of_leaving(one) >= since AND time_of_leaving(one) < before AND key.first = one.id;
 END $$;
 REVOKE ALL ON FUNCTION files_that_left(destination uuid, since timestamp with time zone, before timestamp with time zone) FROM PUBLIC;
@@ -5441,6 +5983,51 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION follow_expected_files(destination uuid, wanted jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION follow_expected_files TO waybill_worker;
+
+-- Notes when a reader was added, and lets the readers try the kept files that none has read so far.
+CREATE FUNCTION public.follow_readers() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    old_keys text[] := ARRAY(SELECT reader_key(one) FROM answer_readers_in(OLD.rules) AS one);
+    new_keys text[] := ARRAY(SELECT reader_key(one) FROM answer_readers_in(NEW.rules) AS one);
+    gone jsonb[] := ARRAY(SELECT one FROM answer_readers_in(OLD.rules) AS one WHERE reader_key(one) <> ALL (new_keys));
+    has_added boolean := false;
+    arrived jsonb;
+    former jsonb;
+BEGIN
+    FOR arrived IN
+        SELECT one FROM answer_readers_in(NEW.rules) AS one WHERE old_keys <> '{}' AND reader_key(one) <> ALL (old_keys)
+        ORDER BY EXISTS (SELECT FROM unnest(gone) AS other WHERE other -> 'reader' = one -> 'reader') DESC
+    LOOP
+        -- A reader whose pattern or component is corrected stays the same reader.
+        former := (SELECT one FROM unnest(gone) AS one
+                   WHERE one -> 'reader' = arrived -> 'reader' OR one -> 'name' = arrived -> 'name' OR cardinality(new_keys) = 1
+                   ORDER BY one -> 'reader' = arrived -> 'reader' DESC LIMIT 1);
+        gone := array_remove(gone, former);
+        has_added := has_added OR former IS NULL;
+        -- Its silence counts anew, because it may have looked at the wrong files.
+        INSERT INTO answer_readers (destination_id, key, former_keys, added_at)
+        SELECT NEW.id, reader_key(arrived), array_remove(reader_key(former) || known.former_keys, NULL),
+               CASE WHEN former IS NULL THEN clock_timestamp() ELSE known.added_at END
+        FROM (SELECT) AS always LEFT JOIN answer_readers AS known ON known.destination_id = NEW.id AND known.key = reader_key(former)
+        ON CONFLICT DO NOTHING;
+    END LOOP;
+    DELETE FROM answer_readers WHERE destination_id = NEW.id AND key <> ALL (new_keys);
+    -- A longer period takes back the silence that has counted too early.
+    UPDATE answer_readers SET silent_for = silent_for * tstzmultirange(tstzrange(NULL, clock_timestamp() - make_interval(secs => (one ->> 'period_seconds')::float8)))
+    FROM answer_readers_in(NEW.rules) AS one WHERE destination_id = NEW.id AND key = reader_key(one);
+    -- Unreadable answers that nobody has dismissed are read again after any change. Waybill itself dismisses only halves.
+    UPDATE answers SET read_at = NULL, outcome = NULL, reading = NULL
+    WHERE new_keys <> '{}' AND destination_id = NEW.id
+      AND ((outcome = 'other_kind' AND cardinality(new_keys) > 1) OR (has_added AND outcome = 'unreadable' AND dismissed_by <> 'Waybill')
+           -- Wrong settings may have found nothing in a file with returns.
+           OR (outcome = 'read' AND NOT EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id OFFSET 0)))
+      AND id NOT IN (SELECT stands_for FROM answers WHERE destination_id = NEW.id AND outcome = 'read' AND stands_for IS NOT NULL)
+      AND EXISTS (SELECT FROM uploads WHERE uploads.id = upload_id AND removed_at IS NULL);
+    RETURN NULL;
+END $$;
 
 -- Gives new records the receiver in force, withdraws approvals for another one, and notices a destination that takes
 -- the place of another.
@@ -5913,13 +6500,14 @@ DECLARE
     kept kept_files;
 BEGIN
     NEW.member_of := original.member_of;
+    NEW.piece_of := original.piece_of;
     NEW.resends := original.resends;
     SELECT * INTO kept FROM file_for_replacement(NEW.tenant_id, NEW.delivery_key) WHERE NOT NEW.builds_anew;
     IF (SELECT released_by FROM turns WHERE original_job_id = coalesce(of_set, NEW.replaces_job_id) FOR SHARE) IS NOT NULL
        OR (SELECT removed_at FROM uploads
            WHERE id = coalesce(kept.upload_id, (SELECT upload_id FROM deliveries WHERE tenant_id = NEW.tenant_id AND delivery_key = NEW.delivery_key))
            FOR SHARE) IS NOT NULL
-       OR (kept.job_id IS NULL AND coalesce(of_set, NEW.resends) IS NOT NULL)
+       OR (kept.job_id IS NULL AND coalesce(of_set, NEW.resends, NEW.piece_of) IS NOT NULL)
        OR (of_set IS NOT NULL AND set_has_ended(of_set)) THEN
         RETURN NULL;
     END IF;
@@ -5977,6 +6565,18 @@ BEGIN
     RETURN NEW;
 END $$;
 
+-- Adds a file, and has a host read it.
+CREATE FUNCTION public.hand_in_answer(given public.answers, OUT outcome text, OUT answer uuid) RETURNS record
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    SELECT * INTO outcome, answer FROM insert_added_answer(given, NULL);
+    PERFORM request_answers(tenant_id, destination_id) FROM answers WHERE id = answer;
+END $$;
+REVOKE ALL ON FUNCTION hand_in_answer(given answers, OUT outcome text, OUT answer uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION hand_in_answer TO waybill_corrector;
+
 -- Stores lines of a journal during a hold.
 CREATE FUNCTION public.hand_in_lines(journal uuid, lines text[]) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER
@@ -6000,6 +6600,19 @@ END $$;
 REVOKE ALL ON FUNCTION hand_in_lines(journal uuid, lines text[]) FROM PUBLIC;
 GRANT ALL ON FUNCTION hand_in_lines TO waybill_corrector, waybill_worker;
 
+-- True if the partner has returned a row as it left with this batch. A change of its values does not make such a row
+-- due.
+CREATE FUNCTION public.has_come_back(digest uuid, batch bigint) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM findings_about(digest) AS said, LATERAL (SELECT job_id FROM answer_parts WHERE id = said.part_id AND returned_at IS NOT NULL LIMIT 1) AS part,
+                    rows_carried_by((SELECT job FROM export_jobs AS job WHERE id = part.job_id))
+        WHERE said.result = 'refused' AND batch_id = batch);
+END $$;
+REVOKE ALL ON FUNCTION has_come_back(digest uuid, batch bigint) FROM PUBLIC;
+
 -- True of a partly accepted job until a person has dismissed the problem, or nothing is disputed and each refused row
 -- was released or has left again.
 CREATE FUNCTION public.has_open_refusals(of_job uuid) RETURNS boolean
@@ -6019,11 +6632,23 @@ BEGIN
                    AND (SELECT bool_or(is_current OR NOT withholds_rows(batch.record_id))
                         FROM rows_carried_by(job) AS one JOIN row_batches AS batch ON batch.id = one.batch_id
                         JOIN row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions) IS NOT FALSE)
+               OR has_unreleased_returns(job)
                OR EXISTS (SELECT FROM refused_rows_on_record(of_job) WHERE coalesce(is_current, true))));
 END $$;
 REVOKE ALL ON FUNCTION has_open_refusals(of_job uuid) FROM PUBLIC;
 GRANT ALL ON FUNCTION has_open_refusals TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
+
+-- True if a piece of the run is in the queue. Its plan stops at the first one.
+CREATE FUNCTION public.has_queued_piece(run uuid) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM export_jobs WHERE piece_of = run AND status = 'Queued');
+END $$;
+REVOKE ALL ON FUNCTION has_queued_piece(run uuid) FROM PUBLIC;
 
 -- True if the second definition of a schedule has no run that the first one lacks. A run that other days off move
 -- elsewhere is still the same run, so it is made up for if its new time has passed.
@@ -6040,6 +6665,30 @@ BEGIN
         kind = 'skip' OR EXISTS (SELECT FROM carriers_of(batch) WHERE (job).status IN ('Running', 'Delivering') OR fate_of_rows(job) IN ('arrived', 'in_doubt'))));
 END $$;
 REVOKE ALL ON FUNCTION has_sent_rows(of_record integer) FROM PUBLIC;
+
+-- True if no host has seen the answer arrive. It may have lain in a mailbox while later files left.
+CREATE FUNCTION public.has_unknown_age(answer public.answers) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN answer.added_by IS NOT NULL AND NOT EXISTS (SELECT FROM public.answers WHERE id = answer.stands_for AND added_by IS NULL);
+END $$;
+REVOKE ALL ON FUNCTION has_unknown_age(answer answers) FROM PUBLIC;
+
+-- True if no person has released or written off a returned row, even if a newer version of it had left before the
+-- return came.
+CREATE FUNCTION public.has_unreleased_returns(job public.export_jobs) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM returning_parts(job.id) AS part,
+                    LATERAL (SELECT row_digest FROM answer_rows WHERE part_id = part AND result = 'refused' OFFSET 0) AS said,
+                    LATERAL (SELECT * FROM entries_of_row(said.row_digest) OFFSET 0) AS entry
+        WHERE entry.released_by IS NULL AND entry.batch_id = ANY (ARRAY(SELECT batch_id FROM rows_carried_by(job)))
+          AND is_refused_in((SELECT written_off_parts(job.id)), said.row_digest) IS NOT TRUE);
+END $$;
+REVOKE ALL ON FUNCTION has_unreleased_returns(job export_jobs) FROM PUBLIC;
 
 -- The last number that a period has used, or nulls.
 CREATE FUNCTION public.highest_serial(destination uuid, days date[], OUT in_round integer, OUT number bigint) RETURNS record
@@ -6205,6 +6854,47 @@ CREATE FUNCTION public.incident_files(incident bigint, has_ended boolean) RETURN
 $$;
 REVOKE ALL ON FUNCTION incident_files(incident bigint, has_ended boolean) FROM PUBLIC;
 
+-- Records an answer that a person adds, unless the destination has it already. stated_of is the delivery key of a
+-- statement.
+CREATE FUNCTION public.insert_added_answer(given public.answers, stated_of text, OUT result text, OUT answer uuid) RETURNS record
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    content public.uploads := (SELECT one FROM public.uploads AS one WHERE id = given.upload_id);
+    original public.answers;
+    added public.answers;
+BEGIN
+    PERFORM pg_advisory_xact_lock(hashtextextended(given.destination_id::text, 101));
+    SELECT * INTO original FROM public.answers WHERE id = given.stands_for AND destination_id = given.destination_id;
+    given.stands_for := coalesce(original.stands_for, original.id);
+    -- A file's name can quote its delivery, while a statement has its job in its content.
+    SELECT * INTO added FROM public.answers
+    WHERE destination_id = given.destination_id AND sha256 = content.sha256 AND (name = given.name OR stated_of IS NOT NULL)
+      AND (outcome = 'read' OR (dismissed_at IS NULL AND outcome IS DISTINCT FROM 'other_kind' AND coalesce(given.stands_for IN (id, coalesce(stands_for, id)), true)))
+    ORDER BY listed_at DESC LIMIT 1;
+    IF public.installation_is_held() THEN
+        result := 'Held';
+    ELSIF original.outcome = 'read' THEN
+        result := 'AlreadyRead';
+    ELSIF added.id IS NOT NULL THEN
+        SELECT 'AlreadyAdded', added.id INTO result, answer;
+        given.id := added.id;
+        PERFORM public.dismiss_replaced_answers(given) WHERE added.outcome = 'read';
+    ELSE
+        INSERT INTO public.answers (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, upload_id, bytes, sha256,
+                                    added_by, added_because, stands_for, about_job)
+        SELECT gen_random_uuid(), tenant_id, id, given.name, content.bytes, extract(epoch FROM clock_timestamp()) * 1e6,
+               coalesce(original.listed_at, clock_timestamp()), content.id, content.bytes, content.sha256,
+               given.added_by, given.added_because, given.stands_for, original.about_job
+        FROM public.destinations WHERE id = given.destination_id RETURNING * INTO added;
+        -- The hosts copy this entry to their journals. No host could fetch this answer again after a restore, whatever it says.
+        INSERT INTO public.audit (tenant_id, actor, action, target, detail)
+        VALUES (added.tenant_id, added.added_by, 'add_answer', added.id::text, jsonb_strip_nulls(to_jsonb(added) || jsonb_build_object('about', stated_of)));
+        SELECT 'Added', added.id INTO result, answer;
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION insert_added_answer(given answers, stated_of text, OUT result text, OUT answer uuid) FROM PUBLIC;
+
 -- Counts of what is under way or stuck. It reads nothing that has ended well.
 CREATE FUNCTION public.installation_health() RETURNS jsonb
     LANGUAGE plpgsql SECURITY DEFINER
@@ -6293,6 +6983,18 @@ CREATE FUNCTION public.is_answered(destination public.destinations) RETURNS bool
     LANGUAGE sql IMMUTABLE
     RETURN (((destination).rules ? 'answers'::text) OR COALESCE((jsonb_typeof(((destination).contract -> 'acknowledgment'::text)) = 'object'::text), false));
 
+-- True of a failed piece that needs nobody, because its run will send its rows again.
+CREATE FUNCTION public.is_left_to_its_run(named uuid) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    piece export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+BEGIN
+    RETURN piece.piece_of IS NOT NULL AND standing_of_piece(piece) = 'postponed'
+       AND EXISTS (SELECT FROM jobs_of_set(piece.piece_of) WHERE (job).status IN ('Queued', 'Running'));
+END $$;
+REVOKE ALL ON FUNCTION is_left_to_its_run(named uuid) FROM PUBLIC;
+
 -- True if the record knows every row that a batch should have taken.
 CREATE FUNCTION public.is_made_up_for(batch public.row_batches) RETURNS boolean
     LANGUAGE plpgsql STABLE
@@ -6308,6 +7010,30 @@ BEGIN
                            WHERE known.id = batch.record_id AND in_force_since IS NOT NULL AND 'period_start' = ANY (parameters)));
 END $$;
 REVOKE ALL ON FUNCTION is_made_up_for(batch row_batches) FROM PUBLIC;
+
+-- True for twice the time in which a row of this batch can come back, and while a person has to decide on one that did.
+CREATE FUNCTION public.is_needed_for_returns(batch public.row_batches) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    -- After a purge, a query reaches only half of the way back for a released row.
+    since timestamptz := (SELECT statement_timestamp() - 2 * make_interval(secs => max((reader ->> 'period_seconds')::float8))
+                          FROM row_records AS known JOIN destinations ON destinations.id = destination_id, answer_readers_in(rules) AS reader
+                          WHERE known.id = batch.record_id AND reader ? 'reads_returns');
+BEGIN
+    RETURN (since IS NOT NULL OR batch.has_returns) AND EXISTS (
+        SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at >= since OR (batch.has_returns AND has_open_refusals((job).id)));
+END $$;
+REVOKE ALL ON FUNCTION is_needed_for_returns(batch row_batches) FROM PUBLIC;
+
+-- True of the batch of a piece. It keeps its entries when its rows return, because they lead to its debts.
+CREATE FUNCTION public.is_of_piece(batch public.row_batches) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN (SELECT piece_of FROM public.export_jobs WHERE id = batch.job_id) IS NOT NULL;
+END $$;
+REVOKE ALL ON FUNCTION is_of_piece(batch row_batches) FROM PUBLIC;
 
 -- True if this replacement must not be published, because a newer file may have arrived under its name. Policy asks
 -- before the claim, and the publish fence asks again while the job holds the name.
@@ -6343,6 +7069,24 @@ END $$;
 REVOKE ALL ON FUNCTION is_owed(key deliveries) FROM PUBLIC;
 GRANT ALL ON FUNCTION is_owed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
+
+-- No row of such a job's batch has arrived or returned. It only saves time, where thousands of pieces wait.
+CREATE FUNCTION public.is_queued_piece(named uuid) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN coalesce((SELECT piece_of IS NOT NULL AND status = 'Queued' FROM public.export_jobs WHERE id = named), false);
+END $$;
+REVOKE ALL ON FUNCTION is_queued_piece(named uuid) FROM PUBLIC;
+
+-- True if one of these parts refuses a row.
+CREATE FUNCTION public.is_refused_in(parts bigint[], digest uuid) RETURNS boolean
+    LANGUAGE plpgsql STABLE STRICT
+    AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM findings_about(digest) WHERE result = 'refused' AND part_id = ANY (parts));
+END $$;
+REVOKE ALL ON FUNCTION is_refused_in(parts bigint[], digest uuid) FROM PUBLIC;
 
 -- True from a destination's retirement until it is enabled again.
 CREATE FUNCTION public.is_retired(destination uuid) RETURNS boolean
@@ -6441,6 +7185,8 @@ BEGIN
             'deadline_missed', key.deadline_missed,
             'is_asked_to_wait', destination.asked_wait_until > clock_timestamp(),
             'rows', job.row_count,
+            'piece_of', job.piece_of,
+            'pieces', CASE WHEN key.last_piece IS NOT NULL THEN public.describe_pieces(job) END,
             'upload', public.describe_upload(key.upload_id),
             'keeping', coalesce((destination.rules -> 'keeping') || key.carried_rules, destination.rules -> 'keeping', key.carried_rules),
             'keyed', public.row_conditions(job, destination.rules),
@@ -6476,6 +7222,8 @@ DECLARE
         WHEN job.overwrite_agreement_ref IS NOT NULL AND job.replaces_job_id IS NULL THEN 'overwrite'
         WHEN job.cannot_upload_statement IS NOT NULL AND (job.replaces_job_id IS NULL OR job.cannot_upload_statement = '') THEN 'cannot_upload'
         WHEN job.version < 1 OR job.attempt_count < 0 OR job.sweep_count < 0 OR job.row_count < 0 THEN 'counts'
+        WHEN job.completed_by_pieces THEN
+            CASE WHEN job.status <> 'Completed' OR num_nonnulls(job.attempt_id, job.lease_expires_at, job.delivery_authorized_at) > 0 THEN 'pieces' END
         -- An attempt owns the row exactly while it works; a terminal state keeps its id for audit.
         WHEN (job.status IN ('Running', 'Delivering')) <> (job.lease_expires_at IS NOT NULL) THEN 'lease'
         WHEN CASE WHEN job.status IN ('Queued', 'Canceled', 'Rejected') THEN job.attempt_id IS NOT NULL OR job.claimed_by IS NOT NULL
@@ -6521,6 +7269,29 @@ BEGIN
           SELECT tenant_id, delivery_key FROM public.export_jobs WHERE id = of_set) AS original
     ORDER BY 1;
 END $$;
+
+-- The jobs whose files had each of these labels.
+CREATE FUNCTION public.jobs_with_labels(digests uuid[]) RETURNS TABLE(digest uuid, jobs uuid[])
+    LANGUAGE plpgsql STABLE
+    SET enable_seqscan TO 'off'
+    SET jit TO 'off'
+    AS $$
+BEGIN
+    RETURN QUERY
+    WITH place AS MATERIALIZED (
+        SELECT wanted, one.batch_id, one.file FROM (SELECT DISTINCT unnest(digests) AS wanted) AS asked,
+             LATERAL (SELECT DISTINCT batch_id, file FROM places_of_label(wanted) ORDER BY batch_id DESC, file DESC LIMIT 1000) AS one),
+    -- Grouping joins the two lists in one pass, whatever the planner knows of their sizes.
+    sent AS (
+        SELECT array_remove(array_agg(wanted), NULL) AS labels, array_remove(array_agg(job), NULL) AS senders
+        FROM (SELECT batch_id, file, wanted, NULL::uuid AS job FROM place
+              UNION ALL
+              SELECT batch.id, labeled_file(one.job), NULL, (one.job).id
+              FROM row_batches AS batch, carriers_of(batch) AS one WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place))) AS half
+        GROUP BY batch_id, file)
+    SELECT label, array_agg(sender ORDER BY sender) FROM sent, unnest(labels) AS label, unnest(senders) AS sender GROUP BY label;
+END $$;
+REVOKE ALL ON FUNCTION jobs_with_labels(digests uuid[]) FROM PUBLIC;
 
 -- The jobs whose files had each of these rows. Once a row was refused and has left again, only the later job counts.
 CREATE FUNCTION public.jobs_with_rows(digests uuid[]) RETURNS TABLE(digest uuid, jobs uuid[])
@@ -6570,13 +7341,15 @@ DECLARE
     batches jsonb[] := '{}';
 BEGIN
     SELECT * INTO own FROM export_jobs WHERE id = named;
-    IF own.replaces_job_id IS NOT NULL OR own.member_of IS NOT NULL THEN
+    IF coalesce(own.replaces_job_id, own.member_of, own.piece_of) IS NOT NULL THEN
         relatives := ARRAY(
             SELECT journal_job(job) FROM export_jobs AS job
             WHERE tenant_id = own.tenant_id AND id <> named AND delivery_key = ANY (ARRAY[own.delivery_key, owed_key(own)] || ARRAY(
+                SELECT delivery_key FROM export_jobs WHERE id = own.piece_of
+                UNION ALL
                 -- The first file of a set says which others must follow.
                 SELECT delivery_key FROM export_jobs WHERE member_of = own.member_of AND own.delivery_key LIKE '%/1'))
-            ORDER BY member_of NULLS FIRST, created_at);
+            ORDER BY coalesce(member_of, piece_of) NULLS FIRST, created_at);
     END IF;
     IF own.resends IS NULL AND EXISTS (SELECT FROM row_records WHERE destination_id = own.destination_id) THEN
         batches := journal_batches(own);
@@ -6642,7 +7415,7 @@ CREATE FUNCTION public.journal_requests(journal uuid, OUT last_id bigint, OUT re
                'content', jsonb_build_object('entry', entry, 'destination', destination.id, 'key', job.delivery_key,
                                              'run', CASE WHEN job.occurrence IS NOT NULL AND action IN ('job.cancel', 'job.give_up', 'job.dismiss', 'job.edit')
                                                          THEN journal_job(job) - 'turn' - 'kept' - 'uploads' - 'name' END)) ORDER BY entry.id)
-           FILTER (WHERE action = 'refusing_answer' OR origin IS NOT NULL AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore') AND CASE
+           FILTER (WHERE action IN ('refusing_answer', 'add_answer') OR origin IS NOT NULL AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore') AND CASE
                WHEN action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now') THEN job.id IS NOT NULL AND job.publish_intended_at IS NULL
                WHEN action = 'job.cancel' THEN coalesce(job.cancellation_request_id, job.stop_request_id) IS NOT NULL
                WHEN action = 'job.edit' THEN job.version > 1
@@ -6684,7 +7457,8 @@ END $$;
 REVOKE ALL ON FUNCTION journal_row_parts(named uuid) FROM PUBLIC;
 GRANT ALL ON FUNCTION journal_row_parts TO waybill_worker;
 
--- One part of a file's rows, as JSON. A row takes 28 bytes: the digests of its key and its values, and its position.
+-- One part of a file's rows, as JSON. A row takes 28 bytes: the digests of its key and its values, and its position. A
+-- label takes 32.
 CREATE FUNCTION public.journal_rows(named uuid, batch bigint, chunk integer) RETURNS text
     LANGUAGE plpgsql STABLE SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
@@ -6692,11 +7466,13 @@ CREATE FUNCTION public.journal_rows(named uuid, batch bigint, chunk integer) RET
 DECLARE
     carried int4multirange := (SELECT positions FROM export_jobs AS job, rows_carried_by(job) WHERE id = named AND batch_id = batch);
 BEGIN
-    RETURN format('{"rows":"%s","amounts":[%s]}',
+    RETURN format('{"rows":"%s","amounts":[%s]%s}',
         (SELECT replace(encode(string_agg(uuid_send(key) || int8send(coalesce(digest, 0)) || int4send(position), ''), 'base64'), E'\n', '')
          FROM row_entries WHERE batch_id = batch AND position >> 14 = chunk AND position <@ carried),
         (SELECT string_agg(format('[%s,"%s",%s]', position, amount, to_json(currency)), ',') FROM row_amounts
-         WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ carried));
+         WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ carried),
+        (SELECT ',"labels":"' || replace(encode(string_agg(uuid_send(label) || int8send(file) || int4send(position) || int4send(member), ''), 'base64'), E'\n', '') || '"'
+         FROM row_labels WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ carried));
 END $$;
 REVOKE ALL ON FUNCTION journal_rows(named uuid, batch bigint, chunk integer) FROM PUBLIC;
 GRANT ALL ON FUNCTION journal_rows TO waybill_worker;
@@ -6824,6 +7600,8 @@ BEGIN
     now.result := CASE
         WHEN now.is_disputed THEN 'partly_accepted'
         WHEN whole.refused_at IS NOT NULL THEN 'refused'
+        -- A refused file could be recorded as failed, and its rows would then leave by themselves.
+        WHEN now.refused_rows > 0 AND EXISTS (SELECT FROM public.returning_parts(of_job)) THEN 'partly_accepted'
         WHEN named.refused > 0 AND named.refused = job.row_count AND named.accepted + now.disputed_rows = 0 AND NOT whole.is_partly THEN 'refused'
         WHEN counted.refused > now.refused_rows AND counted.refused = job.row_count AND coalesce(counted.total, job.row_count) = job.row_count
              AND coalesce(counted.accepted, 0) = 0 AND NOT whole.accepts_rows AND NOT whole.is_partly THEN 'refused'
@@ -6841,9 +7619,11 @@ BEGIN
     now.counts_disagree := now.counts_disagree AND now.result <> 'refused';
     now.shows_no_acceptance := now.result = 'partly_accepted' AND counted.refused + now.refused_groups > 0 AND coalesce(now.accepted_rows, 0) = 0
                                AND NOT (now.is_disputed OR now.accepts_the_rest OR whole.is_partly OR whole.accepts_rows);
+    now.has_unplaced_doubts := named.refused_strangers + pending_groups > 0;
     has_grown := earlier.result IS DISTINCT FROM now.result OR now.refused_rows + now.refused_groups > earlier.refused_rows + earlier.refused_groups
                  OR now.is_disputed > earlier.is_disputed OR now.disputed_rows > earlier.disputed_rows OR now.counts_disagree > earlier.counts_disagree;
-    IF NOT has_grown AND (earlier.accepted_rows, earlier.pending_rows, earlier.accepts_the_rest, earlier.counts_disagree, earlier.shows_no_acceptance)
+    IF NOT has_grown AND now.has_unplaced_doubts = earlier.has_unplaced_doubts
+       AND (earlier.accepted_rows, earlier.pending_rows, earlier.accepts_the_rest, earlier.counts_disagree, earlier.shows_no_acceptance)
        IS NOT DISTINCT FROM (now.accepted_rows, now.pending_rows, now.accepts_the_rest, now.counts_disagree, now.shows_no_acceptance) THEN
         RETURN;
     ELSIF now.disputed_rows > earlier.disputed_rows THEN
@@ -6853,7 +7633,7 @@ BEGIN
     INSERT INTO public.job_answers
     VALUES (of_job, now.result, job.row_count, now.accepted_rows, now.refused_rows, now.pending_rows, now.refused_groups, now.accepts_the_rest,
             now.is_disputed, now.disputed_rows, now.was_accepted, whole.answer_id, whole.answered_at, CASE WHEN has_grown THEN clock_timestamp() ELSE earlier.raised_at END,
-            earlier.result IS DISTINCT FROM now.result OR earlier.needs_look, now.counts_disagree, now.shows_no_acceptance);
+            earlier.result IS DISTINCT FROM now.result OR earlier.needs_look, now.counts_disagree, now.shows_no_acceptance, now.has_unplaced_doubts);
     IF has_grown AND now.result = 'partly_accepted' THEN
         -- Without its state, an open problem is announced again.
         INSERT INTO public.problems (tenant_id, destination_id, delivery_key) VALUES (job.tenant_id, job.destination_id, public.owed_key(job))
@@ -6886,6 +7666,7 @@ BEGIN
         UPDATE deliveries AS key
         SET deadline_missed = is_owed(key) OR EXISTS (
             SELECT FROM export_jobs WHERE tenant_id = key.tenant_id AND delivery_key = key.delivery_key AND publish_intended_at > key.deadline)
+            OR (key.last_piece IS NOT NULL AND (SELECT max(publish_intended_at) FROM export_jobs WHERE piece_of = key.original_job_id) > key.deadline) IS TRUE
         FROM export_jobs AS original
         WHERE original.id = key.original_job_id AND (key.tenant_id, key.delivery_key) IN (
             SELECT tenant_id, delivery_key FROM deliveries WHERE deadline <= statement_timestamp() AND deadline_missed IS NULL
@@ -6915,7 +7696,9 @@ BEGIN
         SELECT CASE WHEN (SELECT is_withheld(debt, one.digest) FROM row_debts AS debt WHERE key = one.key) THEN 'held'
                     WHEN latest.batch_id IS NULL THEN 'new'
                     WHEN (unsettled #> ARRAY[latest.batch_id::text, 'is_open'])::boolean THEN 'open'
-                    WHEN rule <> 'once' AND latest.digest IS DISTINCT FROM one.digest THEN 'changed'
+                    WHEN rule <> 'once' AND latest.digest IS DISTINCT FROM one.digest
+                         AND NOT (rule = 'changes' AND latest.batch_id IN (SELECT id FROM row_batches WHERE record_id = of_record AND has_returns)
+                                  AND has_come_back(one.key, latest.batch_id)) THEN 'changed'
                     ELSE 'sent' END
         FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place)
         LEFT JOIN LATERAL (SELECT batch_id, digest FROM public.holders_of_row(one.key) AS entry
@@ -6997,6 +7780,33 @@ BEGIN
     END IF;
     RETURN NULL;
 END $$;
+
+-- Records the fields of a reply. If an id among them is another job's, it records none and says so.
+CREATE FUNCTION public.keep_reply_fields(of_job uuid, attempt uuid, kept jsonb) RETURNS text
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    job export_jobs;
+    place text;
+BEGIN
+    SELECT * INTO STRICT job FROM export_jobs WHERE id = of_job AND attempt_id = attempt;
+    place := concat(job.destination_id, (SELECT concat(' ', detail ->> 'endpoint', detail ->> 'directory') FROM export_attempt_events
+                                         WHERE job_id = of_job AND attempt_id = attempt AND kind = 'DeliveryAuthorized'));
+    INSERT INTO awaited_results (job_id, destination_id) SELECT of_job, job.destination_id WHERE kept @> '{"awaits_result": true}' ON CONFLICT DO NOTHING;
+    BEGIN
+        INSERT INTO reply_fields SELECT of_job, key, value, CASE WHEN kept -> 'ids' ? key THEN place END FROM jsonb_each_text(kept -> 'fields')
+        ON CONFLICT (job_id, name) DO UPDATE SET value = excluded.value;
+    EXCEPTION WHEN unique_violation THEN
+        RETURN coalesce((SELECT format('the %s %s already belongs to the job %s', other.name, other.value, other.job_id)
+                         FROM jsonb_each_text(kept -> 'fields') AS own
+                         JOIN reply_fields AS other ON (other.value, other.name, other.id_at) = (own.value, own.key, place)
+                         WHERE other.job_id <> of_job LIMIT 1), 'its id already belongs to another job');
+    END;
+    RETURN NULL;
+END $$;
+REVOKE ALL ON FUNCTION keep_reply_fields(of_job uuid, attempt uuid, kept jsonb) FROM PUBLIC;
+GRANT ALL ON FUNCTION keep_reply_fields TO waybill_worker;
 
 -- The rules of a job's destination for keeping and approving files, and any need for an approval that the job has
 -- brought along.
@@ -7084,6 +7894,59 @@ CREATE FUNCTION public.knows_any_row(keys uuid[]) RETURNS boolean
 $$;
 REVOKE ALL ON FUNCTION knows_any_row(keys uuid[]) FROM PUBLIC;
 GRANT ALL ON FUNCTION knows_any_row TO waybill_api, waybill_worker;
+
+-- How row_labels names the file of a job that has passed cutoff 2.
+CREATE FUNCTION public.labeled_file(job public.export_jobs) RETURNS bigint
+    LANGUAGE sql IMMUTABLE
+    RETURN ((('x'::text || encode(substr((job).expected_file_sha256, 1, 8), 'hex'::text)))::bit(64))::bigint;
+REVOKE ALL ON FUNCTION labeled_file(job export_jobs) FROM PUBLIC;
+
+-- The rows that each label of a part stands for in a job's file. A label that two files of an archive have stands for
+-- none.
+CREATE FUNCTION public.labeled_rows(job public.export_jobs, part bigint) RETURNS TABLE(digest uuid, keys uuid[])
+    LANGUAGE plpgsql STABLE
+    SET enable_seqscan TO 'off'
+    SET jit TO 'off'
+    AS $$
+DECLARE
+    own_file bigint := labeled_file(job);
+    batch bigint;
+BEGIN
+    FOR batch IN SELECT carried.batch_id FROM rows_carried_by(job) AS carried
+                 WHERE (SELECT true FROM row_labels WHERE batch_id = carried.batch_id LIMIT 1) LOOP
+        RETURN QUERY
+        WITH place AS MATERIALIZED (
+            SELECT row_digest, unnest(given.positions) AS position
+            FROM (SELECT DISTINCT row_digest FROM answer_rows WHERE part_id = part) AS said,
+                 -- Only the primary key serves this form, so no plan reads the whole batch for each label.
+                 LATERAL (SELECT array_agg(position) AS positions FROM row_labels WHERE label = row_digest AND file = own_file AND batch_id + 0 = batch
+                          HAVING min(member) = max(member)) AS given),
+        paired AS (
+            SELECT array_remove(array_agg(row_digest), NULL) AS labels, (array_remove(array_agg(key), NULL))[1] AS key
+            FROM (SELECT position, row_digest, NULL::uuid AS key FROM place
+                  UNION ALL
+                  SELECT position, NULL, key FROM (SELECT DISTINCT position >> 14 AS chunk FROM place) AS near,
+                       LATERAL (SELECT position, key FROM row_entries WHERE batch_id = batch AND position >> 14 = chunk OFFSET 0) AS entry
+                  WHERE position BETWEEN (SELECT min(position) FROM place) AND (SELECT max(position) FROM place)) AS half
+            GROUP BY position)
+        SELECT label, array_agg(key ORDER BY key) FROM paired, unnest(labels) AS label WHERE key IS NOT NULL GROUP BY label;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION labeled_rows(job export_jobs, part bigint) FROM PUBLIC;
+
+-- True if a replacement was built anew, and a label of this part stood for other rows in an earlier file that the
+-- partner may have seen.
+CREATE FUNCTION public.labels_fit_another_file(job public.export_jobs, part bigint) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN job.replaces_job_id IS NOT NULL AND EXISTS (
+        SELECT FROM (SELECT one FROM export_jobs AS one
+                     WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND publish_intended_at IS NOT NULL OFFSET 0) AS sent,
+                    labeled_rows(one, part)
+        GROUP BY digest HAVING count(DISTINCT keys) > 1);
+END $$;
+REVOKE ALL ON FUNCTION labels_fit_another_file(job export_jobs, part bigint) FROM PUBLIC;
 
 -- A person has spoken of whatever was lost before this time.
 CREATE FUNCTION public.last_acceptance() RETURNS timestamp with time zone
@@ -7179,7 +8042,7 @@ CREATE FUNCTION public.lost_requests() RETURNS TABLE(line uuid, entry public.aud
                content ->> 'run' IS NOT NULL AS is_scheduled
         FROM journal_lines AS line CROSS JOIN jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
         LEFT JOIN export_jobs AS job ON job.id = job_id
-        WHERE part = 'request' AND action <> 'refusing_answer' AND recorded_at > last_acceptance())
+        WHERE part = 'request' AND action NOT IN ('refusing_answer', 'add_answer') AND recorded_at > last_acceptance())
     SELECT attempt_id, entry, destination, key,
            action IN ('job.cancel', 'job.edit', 'row.skip', 'row.decide', 'destination.pause', 'destination.retire', 'destination.state_serial')
            OR (action = 'job.cancel_many' OR action = 'job.give_up' AND coalesce(status IN ('Queued', 'Running'), is_scheduled)) IS TRUE
@@ -7285,6 +8148,7 @@ BEGIN
                        WHERE record_id = batch.record_id AND has_debts AND since < before + (statement_timestamp() - before) / 2
                          AND EXISTS (SELECT FROM debts_in(batch.record_id) WHERE batch_id = origin.id OFFSET 0))
        AND isempty(returning_rows(batch))
+       AND NOT is_needed_for_returns(batch)
        -- A file may have left long after it was built.
        AND NOT EXISTS (SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at >= before)
        -- Only the entries can show that a kept file has become too old to be sent again.
@@ -7431,6 +8295,80 @@ BEGIN
     END LOOP;
 END $$;
 
+-- The next delivered job that this round asks about, with the routes that have not answered. The pause grows to a tenth
+-- of the wait, and at most to an hour.
+CREATE FUNCTION public.next_awaited_result(destination uuid, routes text[], pause interval) RETURNS jsonb
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    round_began timestamptz := (SELECT tried_at FROM answer_folders WHERE destination_id = destination);
+    awaited awaited_results;
+    job export_jobs;
+    missing text[];
+BEGIN
+    FOR awaited IN SELECT * FROM awaited_results WHERE destination_id = destination AND next_at < round_began ORDER BY next_at LOOP
+        SELECT * INTO job FROM export_jobs WHERE id = awaited.job_id;
+        missing := ARRAY(
+            SELECT route FROM unnest(routes) AS route
+            WHERE NOT EXISTS (SELECT FROM answers WHERE about_job = job.id AND starts_with(name, route || '/')
+                                AND (route = 'commit' OR (needs_person AND outcome = 'unreadable' AND listed_at < awaited.since) IS NOT TRUE) OFFSET 0));
+        -- A person may yet correct a failed job whose commit was sent.
+        IF missing = '{}' OR job.status = 'Failed' AND (job.publish_intended_at IS NULL OR job.purged_at IS NOT NULL) THEN
+            DELETE FROM awaited_results WHERE job_id = job.id;
+            CONTINUE;
+        END IF;
+        -- This comes before the request, so that a job at which the API fails does not stand before the others again.
+        UPDATE awaited_results SET next_at = round_began + greatest(pause, least((round_began - since) / 10, '1 hour')) WHERE job_id = job.id;
+        -- An import that was never committed has no refused rows either.
+        IF job.status = 'Completed' THEN
+            RETURN jsonb_build_object(
+                'job', job.id, 'routes', missing, 'waited_seconds', greatest(extract(epoch FROM round_began - awaited.since), 0)::bigint,
+                'server', (SELECT detail ->> 'endpoint' FROM export_attempt_events
+                           WHERE job_id = job.id AND attempt_id = job.attempt_id AND kind = 'DeliveryAuthorized'),
+                'values', jsonb_strip_nulls(jsonb_build_object('name', job.expected_file_name, 'key', (
+                              SELECT coalesce(partner_key, delivery_key) FROM deliveries WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key)))
+                          || (SELECT coalesce(jsonb_object_agg(name, value), '{}') FROM reply_fields WHERE job_id = job.id AND id_at IS NOT NULL));
+        END IF;
+    END LOOP;
+    UPDATE answer_folders SET listed_at = clock_timestamp() WHERE destination_id = destination;
+    RETURN NULL;
+END $$;
+REVOKE ALL ON FUNCTION next_awaited_result(destination uuid, routes text[], pause interval) FROM PUBLIC;
+GRANT ALL ON FUNCTION next_awaited_result TO waybill_worker;
+
+-- The counts for a job of this moment that is about to get this serial number.
+CREATE FUNCTION public.next_counts(destination uuid, moment timestamp with time zone, number bigint, OUT of_date date, OUT first_file bigint, OUT earlier_rows bigint) RETURNS record
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    zone text := (SELECT coalesce(rules ->> 'time_zone', 'UTC') FROM destinations WHERE id = destination);
+    previous turns := (SELECT one FROM turns AS one WHERE destination_id = destination AND serial IS NOT NULL ORDER BY position DESC LIMIT 1);
+    size record := size_of_turn(previous.original_job_id);
+    lacking bigint := greatest(number - coalesce(previous.serial, 0) - 1, 0);
+BEGIN
+    BEGIN
+        of_date := (moment AT TIME ZONE zone)::date;
+    EXCEPTION WHEN invalid_parameter_value THEN
+        -- PostgreSQL may not know a new zone, and a destination that has only serial numbers must go on.
+        zone := 'UTC';
+        of_date := (moment AT TIME ZONE zone)::date;
+    END;
+    earlier_rows := coalesce(previous.rows_before, 0) + size.row_total;
+    first_file := coalesce((SELECT day_serial + (size_of_turn(original_job_id)).files
+                            FROM (SELECT * FROM turns WHERE destination_id = destination AND counted_on = of_date AND serial IS NOT NULL
+                                  ORDER BY position DESC LIMIT 1) AS latest), 1);
+    -- Nothing tells the size of the files that no journal had, so both counts leave room for them.
+    IF was_lost_since(coalesce((SELECT coalesce(delivery_authorized_at, created_at) FROM export_jobs WHERE id = previous.original_job_id), '-infinity')) THEN
+        earlier_rows := earlier_rows + (least(lacking, 100) + 1) * greatest(10 * size.row_total, 10000);
+        first_file := first_file + CASE WHEN was_lost_since(of_date::timestamp AT TIME ZONE zone) THEN least(lacking, 10) * size.files ELSE 0 END;
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION next_counts(destination uuid, moment timestamp with time zone, number bigint, OUT of_date date, OUT first_file bigint, OUT earlier_rows bigint) FROM PUBLIC;
+GRANT ALL ON FUNCTION next_counts TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
 -- The number for the next job of a day, which is null if its period has none left. of_day is what serial_day returns.
 CREATE FUNCTION public.next_serial(destination uuid, of_day date, OUT in_round integer, OUT number bigint, OUT previous bigint) RETURNS record
     LANGUAGE plpgsql STABLE
@@ -7465,6 +8403,40 @@ BEGIN
         number := NULL;
     END IF;
 END $$;
+
+-- What a queued run does once none of its pieces is under way: build, wait, complete, or end without being complete.
+CREATE FUNCTION public.next_step_of_run(own public.export_jobs, delivery public.deliveries, missing bigint) RETURNS text
+    LANGUAGE plpgsql STABLE
+    AS $_$
+DECLARE
+    run uuid := delivery.original_job_id;
+    may_build boolean := NOT EXISTS (SELECT FROM cancellation_requests WHERE tenant_id = own.tenant_id AND job_id = own.id);
+    has_pieces boolean := (SELECT rules @? '$.rows.queries.*.in_pieces' FROM destinations WHERE id = own.destination_id);
+    rest record;
+BEGIN
+    SELECT bool_or(standing IN ('failed', 'unknown')) AS is_open, bool_or(is_carried) AS is_carried,
+           bool_or(is_due AND ended_at > delivery.pieces_built_at) AS is_due,
+           bool_or(standing = 'unsent' OR rows > 0 OR (standing = 'postponed' AND EXISTS (
+               SELECT FROM row_batches AS batch, LATERAL (SELECT key FROM row_entries WHERE batch_id = batch.id OFFSET 0) AS entry
+               WHERE job_id = original AND (SELECT kind FROM row_batches WHERE id = (SELECT batch_id FROM row_entries WHERE key = entry.key AND is_current))
+                                           IS DISTINCT FROM 'file' OFFSET 0))) AS lacks_rows
+    INTO rest
+    FROM undelivered_pieces(run), LATERAL (
+        SELECT count(*) AS rows, bool_or(is_carried) AS is_carried, bool_or(NOT is_carried AND NOT needs_person) AS is_due
+        FROM row_batches AS batch, rows_owed_by(batch) WHERE standing = 'postponed' AND job_id = original) AS owed;
+    -- Ten builds in a row without a delivery show that the API is more than busy.
+    IF may_build AND (missing > 0 OR (rest.is_due AND has_pieces AND 10 > (
+           SELECT count(*) FROM row_batches WHERE job_id = own.id AND built_at > (
+               SELECT coalesce(max(publish_intended_at), '-infinity') FROM export_jobs WHERE piece_of = run AND status = 'Completed')))) THEN
+        RETURN 'build';
+    ELSIF rest.is_open OR (may_build AND (rest.is_carried OR EXISTS (
+              -- Another run may have taken the rows of an interrupted build.
+              SELECT FROM batches_of_delivery(own.tenant_id, own.delivery_key) AS batch, rows_owed_by(batch) WHERE is_carried AND NOT is_surplus))) THEN
+        RETURN 'wait';
+    END IF;
+    RETURN CASE WHEN missing > 0 OR rest.lacks_rows THEN 'end' ELSE 'complete' END;
+END $_$;
+REVOKE ALL ON FUNCTION next_step_of_run(own export_jobs, delivery deliveries, missing bigint) FROM PUBLIC;
 
 -- Records the rows on which the builder fails. With leaves_out, the batch goes on without them. False if the batch
 -- takes no more.
@@ -7568,6 +8540,44 @@ $$;
 REVOKE ALL ON FUNCTION note_query_check(destination uuid, checked text, why text, certain boolean) FROM PUBLIC;
 GRANT ALL ON FUNCTION note_query_check TO waybill_worker;
 
+-- Marks the parts of an answer that return rows, and the batches of those, so that builds look for returns only there.
+CREATE FUNCTION public.note_returns(answer public.answers) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    PERFORM FROM row_records WHERE destination_id = answer.destination_id ORDER BY id FOR NO KEY UPDATE;
+    UPDATE answer_parts SET returned_at = clock_timestamp() WHERE answer_id = answer.id AND job_id IS NOT NULL AND refusals > 0 AND returned_at IS NULL;
+    UPDATE row_batches SET has_returns = true
+    WHERE NOT has_returns AND id = ANY (ARRAY(
+        SELECT batch_id FROM answer_parts AS part, rows_carried_by((SELECT job FROM export_jobs AS job WHERE id = part.job_id))
+        WHERE answer_id = answer.id AND returned_at IS NOT NULL));
+END $$;
+REVOKE ALL ON FUNCTION note_returns(answer answers) FROM PUBLIC;
+
+-- After a round that has fetched everything, lets silence count for the periods that had ended when it began, unless an
+-- answer is unread, unreadable or untied.
+CREATE FUNCTION public.note_silence(destination uuid, round uuid, digest text) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    round_began timestamptz := (SELECT tried_at FROM answer_folders WHERE destination_id = destination AND token = round);
+    -- A refusal of an earlier file may have been lost, and be gone from the partner's folder.
+    last_loss timestamptz := (SELECT max(recorded_at) FROM accepted_losses WHERE job_id IS NULL AND was_lost_since(recorded_at - interval '1 microsecond'));
+BEGIN
+    INSERT INTO answer_readers AS known (destination_id, key, silent_for)
+    SELECT destination, keys[1], tstzmultirange(tstzrange(since, round_began - period))
+    FROM readers_in_force(destination), greatest(began_at - period, last_loss) AS since
+    WHERE is_silent AND since < round_began - period AND NOT installation_is_held()
+      AND EXISTS (SELECT FROM destinations WHERE id = destination AND rules #>> '{answers,digest}' = digest)
+      AND NOT EXISTS (SELECT FROM answers
+                      WHERE destination_id = destination AND (needs_person OR read_at IS NULL)
+                        AND (outcome IS DISTINCT FROM 'read' OR EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id AND job_id IS NULL OFFSET 0)))
+    ON CONFLICT (destination_id, key) DO UPDATE SET silent_for = known.silent_for + excluded.silent_for;
+END $$;
+REVOKE ALL ON FUNCTION note_silence(destination uuid, round uuid, digest text) FROM PUBLIC;
+GRANT ALL ON FUNCTION note_silence TO waybill_worker;
+
 -- Replaces the notes about a destination's sources.
 CREATE FUNCTION public.note_sources(destination uuid, notes jsonb) RETURNS void
     LANGUAGE sql SECURITY DEFINER
@@ -7579,6 +8589,37 @@ CREATE FUNCTION public.note_sources(destination uuid, notes jsonb) RETURNS void
 $$;
 REVOKE ALL ON FUNCTION note_sources(destination uuid, notes jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION note_sources TO waybill_worker;
+
+-- Counts the notices about a job's file and its rows, and names the first answer with one that nobody has dismissed.
+CREATE FUNCTION public.notices_about(of_job uuid, OUT total bigint, OUT open_answer uuid) RETURNS record
+    LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    SELECT sum(own.count), (array_agg(answer_id ORDER BY listed_at) FILTER (WHERE (SELECT needs_person FROM answers WHERE id = answer_id)))[1]
+    INTO total, open_answer
+    FROM parts_of_job(of_job), LATERAL (SELECT count(*) FROM answer_notices WHERE part_id = (part).id) AS own WHERE own.count > 0;
+END $$;
+REVOKE ALL ON FUNCTION notices_about(of_job uuid, OUT total bigint, OUT open_answer uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION notices_about TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- What everybody may know of an answer's notices. It is null if there are none.
+CREATE FUNCTION public.notices_in_words(of_answer uuid) RETURNS text
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN (
+        SELECT CASE count(*) WHEN 1 THEN 'a notice' ELSE to_char(count(*), 'FM999,999,999') || ' notices' END
+               || ' (' || left(string_agg(DISTINCT left(notice.code, 40), ', '), 100) || ')'
+               || CASE count(DISTINCT key) WHEN 0 THEN '' WHEN 1 THEN ' about the delivery ' || min(key)
+                                           ELSE ' about ' || count(DISTINCT key) || ' deliveries' END
+        FROM public.answer_parts AS part,
+             LATERAL (SELECT code FROM public.answer_notices WHERE part_id = part.id OFFSET 0) AS notice,
+             LATERAL (SELECT (SELECT delivery_key FROM public.export_jobs WHERE id = part.job_id) OFFSET 0) AS delivery (key)
+        WHERE part.answer_id = of_answer);
+END $$;
+REVOKE ALL ON FUNCTION notices_in_words(of_answer uuid) FROM PUBLIC;
 
 -- Gives committed events their positions, and answers with the highest.
 CREATE FUNCTION public.number_events(most integer) RETURNS bigint
@@ -7680,6 +8721,22 @@ END $$;
 REVOKE ALL ON FUNCTION obstacle_of_rows_in(job export_jobs) FROM PUBLIC;
 GRANT ALL ON FUNCTION obstacle_of_rows_in TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
+
+-- Locks the job of a run, and says why this attempt must create no piece.
+CREATE FUNCTION public.obstacle_to_pieces(named uuid, attempt uuid) RETURNS text
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    own export_jobs;
+BEGIN
+    -- A cancellation takes this lock too, so it either finds a piece or prevents it.
+    SELECT * INTO own FROM export_jobs WHERE id = named AND attempt_id = attempt AND status = 'Running' FOR NO KEY UPDATE;
+    RETURN CASE WHEN own.id IS NULL OR job_is_held(own) THEN 'NotOwner'
+                WHEN own.stop_request_id IS NOT NULL THEN 'StopRecorded'
+                WHEN EXISTS (SELECT FROM cancellation_requests WHERE tenant_id = own.tenant_id AND job_id = named) THEN 'Canceled'
+                WHEN keeping_rules_of(own) @> '{"approval": true}' THEN 'NeedsApproval' END;
+END $$;
+REVOKE ALL ON FUNCTION obstacle_to_pieces(named uuid, attempt uuid) FROM PUBLIC;
 
 -- Attempts of a delivery key that may still bring its file to the partner: they have not ended, or they passed the
 -- publish fence (or may have, in a database that lost commits) and the removal of their temporary file is not
@@ -7819,8 +8876,11 @@ DECLARE
     part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = answer.id AND grouped_by = label);
     matches public.quotes[];
     fits uuid[];
+    is_by_label boolean := jobs_with_rows IS NOT NULL AND answer.rules ? 'quotes_labels';
 BEGIN
-    IF part IS NOT NULL THEN
+    IF answer.about_job IS NOT NULL THEN
+        RETURN public.part_for_own_job(answer, word);
+    ELSIF part IS NOT NULL THEN
         RETURN part;
     END IF;
     -- A reused name fits every delivery that the destination has ever made.
@@ -7829,17 +8889,41 @@ BEGIN
                          WHERE destination_id = answer.destination_id AND kind = wanted AND authorized_at < answer.listed_at
                            AND quote = CASE wanted WHEN 'serial' THEN serial ELSE word END
                          ORDER BY authorized_at DESC LIMIT 100) AS latest);
+    IF is_by_label THEN
+        -- A label may stand for other rows in each file, so a recent file does not go before an old one.
+        answer.rules := answer.rules || '{"period_seconds": 0}';
+    END IF;
     fits := public.best_fits(answer, coalesce(jobs_with_rows, ARRAY(SELECT job_id FROM unnest(matches))));
     INSERT INTO public.answer_parts (answer_id, number, grouped_by, quote, fitting_jobs, job_id, tied_by, why_untied)
     SELECT answer.id, (SELECT coalesce(max(number), 0) + 1 FROM public.answer_parts WHERE answer_id = answer.id), label, word, fits,
            CASE WHEN cardinality(fits) = 1 THEN fits[1] END,
-           CASE WHEN cardinality(fits) = 1 THEN coalesce((SELECT min(kind) FROM unnest(matches) WHERE job_id = fits[1]), 'rows') END,
+           CASE WHEN cardinality(fits) = 1 THEN coalesce((SELECT min(kind) FROM unnest(matches) WHERE job_id = fits[1]), CASE WHEN is_by_label THEN 'labels' ELSE 'rows' END) END,
            CASE WHEN label = 'nothing' THEN 'names_nothing' WHEN cardinality(fits) = 0 THEN 'fits_none'
                 WHEN cardinality(fits) > 1 THEN 'fits_several' END
     RETURNING id INTO part;
     RETURN part;
 END $_$;
 REVOKE ALL ON FUNCTION part_for(answer answers, word text, kinds text[], jobs_with_rows uuid[]) FROM PUBLIC;
+
+-- Finds or creates a part of an API's answer. It is about the job that was asked for, unless it quotes something else.
+CREATE FUNCTION public.part_for_own_job(answer public.answers, word text) RETURNS bigint
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    is_own boolean := word IS NULL OR word IN (SELECT value FROM public.reply_fields WHERE job_id = answer.about_job
+                                               UNION ALL SELECT quote FROM public.quotes WHERE job_id = answer.about_job);
+    label text := CASE WHEN is_own THEN 'request' ELSE 'word ' || word END;
+    part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = answer.id AND grouped_by = label);
+BEGIN
+    IF part IS NULL THEN
+        INSERT INTO public.answer_parts (answer_id, number, grouped_by, quote, job_id, tied_by, why_untied)
+        VALUES (answer.id, (SELECT coalesce(max(number), 0) + 1 FROM public.answer_parts WHERE answer_id = answer.id), label, word,
+                CASE WHEN is_own THEN answer.about_job END, CASE WHEN is_own THEN 'request' END, CASE WHEN NOT is_own THEN 'fits_none' END)
+        RETURNING id INTO part;
+    END IF;
+    RETURN part;
+END $$;
+REVOKE ALL ON FUNCTION part_for_own_job(answer answers, word text) FROM PUBLIC;
 
 -- The parts that count for a job: those of answers that were read to their end.
 CREATE FUNCTION public.parts_of_job(job uuid) RETURNS TABLE(part public.answer_parts, answer_id uuid, listed_at timestamp with time zone, accepts_unnamed_rows boolean)
@@ -7854,7 +8938,7 @@ CREATE FUNCTION public.parts_of_job(job uuid) RETURNS TABLE(part public.answer_p
    WHERE ((one.job_id = parts_of_job.job) AND (answer.outcome = 'read'::text));
 END;
 
--- At the first listing of a folder, records the files that cannot be about a delivery of ours, so that they are never
+-- At a reader's first listing, records the files that cannot be about a delivery of ours, so that they are never
 -- fetched. Returns when the first job that left was created.
 CREATE FUNCTION public.pass_over_old_answers(destination uuid, names text[], sizes bigint[], times bigint[]) RETURNS timestamp with time zone
     LANGUAGE plpgsql SECURITY DEFINER
@@ -7863,7 +8947,9 @@ CREATE FUNCTION public.pass_over_old_answers(destination uuid, names text[], siz
 DECLARE
     first_job timestamptz := (SELECT created_at FROM export_jobs WHERE destination_id = destination AND delivery_authorized_at IS NOT NULL ORDER BY created_at LIMIT 1);
 BEGIN
-    IF EXISTS (SELECT FROM answer_folders WHERE destination_id = destination AND listed_at IS NULL) AND NOT was_lost_since('-infinity') THEN
+    IF EXISTS (SELECT FROM answer_folders WHERE destination_id = destination
+                 AND (listed_at IS NULL OR listed_at < (SELECT max(added_at) FROM answer_readers WHERE destination_id = destination)))
+       AND NOT was_lost_since('-infinity') THEN
         INSERT INTO answers (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, read_at, outcome,
                              dismissed_by, dismissed_because, dismissed_at)
         SELECT gen_random_uuid(), tenant_id, id, file.name, file.bytes, file.modified, clock_timestamp(), clock_timestamp(), 'other_kind',
@@ -7905,13 +8991,34 @@ BEGIN
     LOOP
         payer := (SELECT min(carried_by) FROM row_debts WHERE carried_by > payer);
         EXIT WHEN payer IS NULL;
-        arrived := (SELECT arrived_rows(batch) FROM row_batches AS batch WHERE id = payer AND record_id = of_record);
+        arrived := (SELECT arrived_rows(batch) FROM row_batches AS batch WHERE id = payer AND record_id = of_record AND NOT is_queued_piece(job_id));
         IF NOT isempty(arrived) THEN
             RETURN NEXT;
         END IF;
     END LOOP;
 END $$;
 REVOKE ALL ON FUNCTION paying_batches(of_record integer) FROM PUBLIC;
+
+-- True if a piece of the run has reached the partner, or may have.
+CREATE FUNCTION public.pieces_have_begun(run uuid) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM public.export_jobs AS piece
+                   WHERE piece_of = run AND (delivery_authorized_at IS NOT NULL OR delivery_forgotten) AND (public.arrival_of(piece)).arrival <> 'never');
+END $$;
+
+-- True if rows that a piece of the run had must still go into another file, or arrive in it.
+CREATE FUNCTION public.pieces_owe_rows(run uuid) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM export_jobs AS piece, LATERAL (
+            SELECT batch FROM row_batches AS batch WHERE job_id = piece.id AND (piece.status <> 'Completed' OR was_passed OR has_debts) OFFSET 0) AS own
+        WHERE piece_of = run AND EXISTS (SELECT FROM rows_owed_by(batch) OFFSET 0));
+END $$;
+REVOKE ALL ON FUNCTION pieces_owe_rows(run uuid) FROM PUBLIC;
 
 -- Copies the job's destination into a new look.
 CREATE FUNCTION public.place_look() RETURNS trigger
@@ -7921,6 +9028,14 @@ BEGIN
     NEW.destination_id := (SELECT destination_id FROM public.export_jobs WHERE id = NEW.job_id);
     RETURN NEW;
 END $$;
+
+-- Where a label was given, the latest first.
+CREATE FUNCTION public.places_of_label(wanted uuid) RETURNS SETOF public.row_labels
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT * FROM public.row_labels WHERE label = wanted ORDER BY batch_id + 0 DESC OFFSET 0
+$$;
+REVOKE ALL ON FUNCTION places_of_label(wanted uuid) FROM PUBLIC;
 
 -- A person's name without case, blanks, dots, hyphens, underscores, a leading DOMAIN\ and a +tag, and its mail domain.
 CREATE FUNCTION public.plain_name(spelt text, OUT person text, OUT domain text) RETURNS record
@@ -7934,6 +9049,37 @@ BEGIN
     domain := nullif(trim(split_part(spelt, '@', 2)), '');
     person := regexp_replace(split_part(spelt, '@', 1), '^.*\\|(?<=.)\+.*$|[[:space:]._-]', '', 'g');
 END $_$;
+
+-- Records that a build has made the pieces with these keys, before any of them is created.
+CREATE FUNCTION public.plan_pieces(named uuid, attempt uuid, keys text[]) RETURNS text
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    SET enable_seqscan TO 'off'
+    AS $$
+DECLARE
+    obstacle text := obstacle_to_pieces(named, attempt);
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+BEGIN
+    IF obstacle IS NOT NULL THEN
+        RETURN obstacle;
+    ELSIF EXISTS (SELECT FROM unnest(keys) AS key WHERE (SELECT true FROM deliveries WHERE tenant_id = own.tenant_id AND delivery_key = key)) THEN
+        RETURN 'KeyTaken';
+    END IF;
+    UPDATE deliveries
+    SET last_piece = coalesce(last_piece, 0) + cardinality(keys),
+        planned_pieces = (SELECT count(*) FROM export_jobs WHERE piece_of = original_job_id AND replaces_job_id IS NULL) + cardinality(keys),
+        pieces_built_at = (SELECT max(began_at) FROM row_batches WHERE job_id = named AND attempt_id = attempt)
+    WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key;
+    -- A piece that has given its rows back can never leave, and the piece that has them now may need its name.
+    DELETE FROM final_names WHERE ctid = ANY (ARRAY(
+        SELECT (SELECT held.ctid FROM final_name_uses AS used JOIN final_names AS held USING (endpoint, directory, folded_name, job_id) WHERE job_id = failed.id)
+        FROM export_jobs AS failed
+        WHERE destination_id = own.destination_id AND status = 'Failed' AND piece_of IS NOT NULL
+          AND (SELECT bool_and(isempty(held)) FROM row_batches WHERE job_id = coalesce(failed.replaces_job_id, failed.id))));
+    RETURN 'Done';
+END $$;
+REVOKE ALL ON FUNCTION plan_pieces(named uuid, attempt uuid, keys text[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION plan_pieces TO waybill_worker;
 
 -- Notes that a journal exists. If the journal must be handed in, it returns the database_history for which that is
 -- done.
@@ -8009,6 +9155,7 @@ BEGIN
     PERFORM review_row_batch(id, true) FROM row_batches WHERE id = named AND is_open;
     DELETE FROM row_entries WHERE batch_id = named AND position >> 14 = chunk;
     GET DIAGNOSTICS removed = ROW_COUNT;
+    DELETE FROM row_labels WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
     DELETE FROM row_amounts WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
     UPDATE row_records AS known SET purged_until = greatest(purged_until, batch.began_at)
     FROM row_batches AS batch WHERE batch.id = named AND known.id = batch.record_id;
@@ -8149,11 +9296,81 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION reaches_behind_purge(known row_records, scope bytea) FROM PUBLIC;
 
+-- Tells a destination's readers apart, whatever their order and their settings. It is null for what a person has
+-- stated.
+CREATE FUNCTION public.reader_key(reader jsonb) RETURNS text
+    LANGUAGE sql IMMUTABLE
+    RETURN ((((reader ->> 'reader'::text) || ' '::text) || (reader ->> 'name'::text)) || COALESCE((' '::text || (reader ->> 'twin'::text)), ''::text));
+
+-- A destination's readers, each with its present key first. Of those that expect an answer, the one with the longest
+-- period must bring a decision, and a receipt is enough for the others.
+CREATE FUNCTION public.readers_in_force(destination uuid) RETURNS TABLE(keys text[], period interval, every interval, is_silent boolean, is_alone boolean, must_decide boolean, added_at timestamp with time zone, began_at timestamp with time zone, silent_for tstzmultirange)
+    LANGUAGE plpgsql STABLE ROWS 1
+    AS $$
+BEGIN
+    RETURN QUERY
+    SELECT public.reader_key(reader) || known.former_keys, make_interval(secs => (reader ->> 'period_seconds')::float8),
+           make_interval(secs => (reader ->> 'every_seconds')::float8), reader ? 'accepts_by_silence', count(*) OVER () = 1,
+           row_number() OVER (ORDER BY reader ? 'accepts_by_silence', reader -> 'period_seconds' DESC, place DESC) = 1, known.added_at,
+           coalesce(known.added_at, (SELECT folder.began_at FROM public.answer_folders AS folder WHERE destination_id = destination), statement_timestamp()),
+           coalesce(known.silent_for, '{}')
+    FROM public.answer_readers_in((SELECT rules FROM public.destinations WHERE id = destination)) WITH ORDINALITY AS own (reader, place)
+    LEFT JOIN public.answer_readers AS known ON known.destination_id = destination AND known.key = public.reader_key(reader);
+END $$;
+
 -- The account and folder to which a destination delivers now.
 CREATE FUNCTION public.receiver_in_force(destination uuid) RETURNS text
     LANGUAGE sql STABLE
     RETURN (SELECT destination_versions.receiver FROM public.destination_versions WHERE ((destination_versions.destination_id = receiver_in_force.destination) AND (destination_versions.in_force_since IS NOT NULL)));
 REVOKE ALL ON FUNCTION receiver_in_force(destination uuid) FROM PUBLIC;
+
+-- Adds a person's statement of the file's result and its refused rows, and lets it count. The destination needs no
+-- reader.
+CREATE FUNCTION public.record_answer(given public.answers, of_job uuid, said text, their_reason text, refused jsonb, OUT outcome text, OUT answer uuid, OUT stranger uuid) RETURNS record
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $_$
+DECLARE
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job AND destination_id = given.destination_id);
+    written_by timestamptz := coalesce((SELECT listed_at FROM answers WHERE id = given.stands_for), clock_timestamp());
+    word text := 'as recorded by ' || given.added_by;
+    part bigint;
+BEGIN
+    IF NOT coalesce(job.delivery_authorized_at < written_by AND may_have_arrived(job), false) THEN
+        outcome := 'NotSentBefore';
+        RETURN;
+    ELSIF refused <> '[]' THEN
+        -- An answer is final, so a mistyped key must not get in.
+        stranger := (SELECT digest FROM jsonb_to_recordset(refused) AS named (digest uuid)
+                     EXCEPT
+                     SELECT entry.key FROM rows_carried_by(job) AS one
+                     JOIN row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions LIMIT 1);
+    END IF;
+    IF stranger IS NOT NULL THEN
+        outcome := 'NotInFile';
+        RETURN;
+    END IF;
+    SELECT * INTO outcome, answer FROM insert_added_answer(given, job.delivery_key);
+    IF outcome <> 'Added' THEN
+        RETURN;
+    END IF;
+    INSERT INTO answer_parts (answer_id, number, grouped_by, job_id, tied_by, decided_by, decided_because, file_result, file_code, file_reason, named_rows, refusals)
+    VALUES (answer, 1, 'person', of_job, 'person', given.added_by, given.added_because, said, CASE WHEN said IS NOT NULL THEN word END,
+            CASE WHEN refused = '[]' THEN their_reason END, jsonb_array_length(refused), jsonb_array_length(refused))
+    RETURNING id INTO part;
+    INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason)
+    SELECT part, row_number() OVER (), false, digest, 'refused', word, words, their_reason FROM jsonb_to_recordset(refused) AS named (digest uuid, words text[]);
+    UPDATE answers SET read_at = clock_timestamp(), outcome = 'read',
+                       rules = jsonb_build_object('query', answered_query(of_job), 'accepts_unnamed_rows', false, 'keep_seconds', 90 * 86400)
+                           || (SELECT CASE WHEN said IS NULL AND own.rules @? '$.answers.**.reads_returns' THEN jsonb '{"reads_returns": true}' ELSE '{}' END
+                               FROM destinations AS own WHERE own.id = job.destination_id)
+    WHERE id = answer;
+    PERFORM settle_answer(answer);
+    -- Otherwise only a host that fetches answers does this.
+    PERFORM request_answer_looks();
+END $_$;
+REVOKE ALL ON FUNCTION record_answer(given answers, of_job uuid, said text, their_reason text, refused jsonb, OUT outcome text, OUT answer uuid, OUT stranger uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION record_answer TO waybill_corrector;
 
 -- Keeps the result of a destination's balance.
 CREATE FUNCTION public.record_balance(destination uuid, queries text, said text, failed boolean, batches bigint[]) RETURNS void
@@ -8287,6 +9504,7 @@ DECLARE
     accepted timestamptz := last_acceptance();
     backup timestamptz;
     obstacles jsonb;
+    were_open uuid[] := ARRAY(SELECT id FROM export_jobs WHERE status IN ('Queued', 'Running', 'Delivering'));
     plan jsonb;
 BEGIN
     PERFORM lock_for_recovery();
@@ -8319,6 +9537,7 @@ BEGIN
             WHERE (modified >= floor(extract(epoch FROM backup)) OR modified > last_known) AND NOT EXISTS (SELECT FROM ours WHERE name = listed.name)
               -- A trigger or an acknowledgment often adds an ending to the file's name.
               AND NOT EXISTS (SELECT FROM ours WHERE name = regexp_replace(listed.name, '\.[^.]*$', '')) ORDER BY 1),
+        'ended_jobs', ARRAY(SELECT id FROM export_jobs WHERE id = ANY (were_open) AND status NOT IN ('Queued', 'Running', 'Delivering') ORDER BY id),
         'open_periods', (SELECT count(*) FROM open_periods WHERE closed_at IS NULL))
     INTO plan;
     IF has_all_hosts AND obstacles = '{}' AND plan -> 'unjournaled' = '[]' AND (ignores_files OR plan -> 'unknown_files' = '[]')
@@ -8341,8 +9560,8 @@ BEGIN
                                     (SELECT sha256 FROM public.kept_files JOIN public.uploads ON uploads.id = upload_id WHERE job_id = job.id)));
 END $$;
 
--- The refused rows of a job. A row has no record if the job's file has no such key, and is not current once it was
--- released or has left again.
+-- The refused rows of a job, without returns that are written off. A row has no record if the job's file has no such
+-- key, and is not current once it was released or has left again.
 CREATE FUNCTION public.refused_rows_on_record(of_job uuid) RETURNS TABLE(row_digest uuid, record_id integer, is_disputed boolean, is_current boolean)
     LANGUAGE plpgsql STABLE SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
@@ -8361,7 +9580,8 @@ BEGIN
     LEFT JOIN LATERAL (SELECT carried.record_id, carried.others, one.is_current
                        FROM entries_of_row(verdict.row_digest) AS one JOIN carried ON carried.id = one.batch_id AND one.position <@ carried.positions
                        LIMIT 1) AS entry ON true
-    WHERE verdict.result = 'refused' AND NOT verdict.is_group;
+    WHERE verdict.result = 'refused' AND NOT verdict.is_group
+      AND (entry.is_current IS FALSE OR is_refused_in((SELECT written_off_parts(of_job)), verdict.row_digest) IS NOT TRUE);
 END $$;
 REVOKE ALL ON FUNCTION refused_rows_on_record(of_job uuid) FROM PUBLIC;
 GRANT ALL ON FUNCTION refused_rows_on_record TO waybill_api;
@@ -8509,6 +9729,16 @@ BEGIN
     RETURN NULL;
 END $$;
 
+-- An unreadable answer needs a person until what stands for it has been read.
+CREATE FUNCTION public.replace_unreadable_answer() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    PERFORM dismiss_replaced_answers(NEW);
+    RETURN NULL;
+END $$;
+
 -- Makes a look due for each job whose result has changed, so that the reconciler weighs it.
 CREATE FUNCTION public.request_answer_looks() RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER
@@ -8552,6 +9782,55 @@ GRANT ALL ON FUNCTION request_answers TO waybill_api;
 CREATE FUNCTION public.request_line_id(entry bigint, recorded timestamp with time zone) RETURNS uuid
     LANGUAGE sql IMMUTABLE
     RETURN (encode((int8send(entry) || timestamptz_send(recorded)), 'hex'::text))::uuid;
+
+-- Turns the findings of a tied part that name labels into findings about the rows with those labels. It can be
+-- repeated.
+CREATE FUNCTION public.resolve_labels(part public.answer_parts) RETURNS void
+    LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
+    SET jit TO 'off'
+    AS $$
+DECLARE
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = part.job_id);
+    last_number integer;
+BEGIN
+    IF NOT EXISTS (SELECT FROM rows_carried_by(job) AS carried WHERE (SELECT true FROM row_labels WHERE batch_id = carried.batch_id LIMIT 1)) THEN
+        RETURN;
+    END IF;
+    -- A notice about the whole file has a number too.
+    last_number := greatest((SELECT max(number) FROM answer_rows WHERE part_id = part.id), (SELECT max(number) FROM answer_notices WHERE part_id = part.id));
+    WITH label AS (
+        SELECT array_agg(said ORDER BY (said).number) FILTER (WHERE keys IS NULL) AS findings, max(keys) AS keys
+        FROM (SELECT digest, keys, NULL::answer_rows AS said FROM labeled_rows(job, part.id)
+              UNION ALL
+              SELECT row_digest, NULL, said FROM answer_rows AS said WHERE part_id = part.id) AS half
+        GROUP BY digest HAVING count(keys) > 0),
+    -- A finding keeps its number for the first of its rows. Of several with the same label and result, one is repeated for the others.
+    finding AS MATERIALIZED (
+        SELECT said.*, key, CASE WHEN place = 1 THEN number ELSE last_number + row_number() OVER () END AS new_number
+        FROM label, LATERAL (SELECT *, row_number() OVER (PARTITION BY result, code ORDER BY number) AS nth FROM unnest(findings)) AS said,
+             unnest(CASE nth WHEN 1 THEN keys ELSE keys[1:1] END) WITH ORDINALITY AS one (key, place)),
+    noticed AS (
+        INSERT INTO answer_notices (part_id, number, code, reason)
+        SELECT part.id, new_number, notice.code, notice.reason
+        FROM finding, LATERAL (SELECT * FROM answer_notices WHERE part_id = part.id AND number = finding.number LIMIT 1) AS notice
+        WHERE new_number <> finding.number)
+    INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason)
+    SELECT part.id, new_number, false, key, result, code, words, reason FROM finding
+    ON CONFLICT (part_id, number) DO UPDATE SET is_group = false, row_digest = excluded.row_digest;
+    UPDATE answer_parts SET (named_rows, refusals) = (SELECT count(*), count(*) FILTER (WHERE result = 'refused') FROM answer_rows WHERE part_id = part.id)
+    WHERE id = part.id AND FOUND;
+END $$;
+REVOKE ALL ON FUNCTION resolve_labels(part answer_parts) FROM PUBLIC;
+
+-- The name of the answer that a route gives about a job. Its first part chooses the reader.
+CREATE FUNCTION public.result_name(job public.export_jobs, route text) RETURNS text
+    LANGUAGE plpgsql IMMUTABLE
+    AS $$
+BEGIN
+    RETURN route || '/' || replace(job.delivery_key, '/', '-') || '-' || right(job.id::text, 12);
+END $$;
+REVOKE ALL ON FUNCTION result_name(job export_jobs, route text) FROM PUBLIC;
 
 -- Retires a destination, and records and returns what is still owed. Its schedules keep their positions.
 CREATE FUNCTION public.retire_destination(destination uuid, person text, reason text) RETURNS jsonb
@@ -8733,6 +10012,7 @@ BEGIN
         SELECT coalesce(member_of, replaces_job_id, id) FROM journal_lines JOIN export_jobs ON id = job_id
         WHERE is_returned AND fenced_at > last_acceptance() GROUP BY 1 ORDER BY min(fenced_at)
     LOOP
+        PERFORM return_rest_of_set(original) WHERE EXISTS (SELECT FROM export_jobs WHERE member_of = original);
         UPDATE turns SET position = DEFAULT WHERE original_job_id = original AND NOT EXISTS (
             SELECT FROM export_jobs AS job WHERE id = original AND publish_intended_at IS NOT NULL
               AND NOT EXISTS (SELECT FROM journal_lines WHERE attempt_id = job.attempt_id));
@@ -8823,6 +10103,7 @@ DECLARE
     keys uuid[];
     digests bigint[];
     places integer[];
+    labels bytea := decode(content ->> 'labels', 'base64');
 BEGIN
     SELECT array_agg(key), array_agg(digest), array_agg(place) INTO keys, digests, places FROM journaled_rows(content) AS one
     WHERE (SELECT true FROM entries_of_row(one.key) WHERE batch_id + 0 = own.id LIMIT 1) IS NULL;
@@ -8841,6 +10122,10 @@ BEGIN
           UNION ALL
           SELECT (one ->> 0)::integer, NULL, (one ->> 1)::numeric, one ->> 2 FROM jsonb_array_elements(content -> 'amounts') AS one) AS half
     GROUP BY place HAVING count(*) = 2 ON CONFLICT DO NOTHING;
+    INSERT INTO row_labels (batch_id, label, file, position, member)
+    SELECT own.id, left(hex, 32)::uuid, ('x' || substr(hex, 33, 16))::bit(64)::bigint, ('x' || substr(hex, 49, 8))::bit(32)::integer,
+           ('x' || right(hex, 8))::bit(32)::integer
+    FROM generate_series(1, length(labels), 32) AS start, encode(substr(labels, start, 32), 'hex') AS hex ON CONFLICT DO NOTHING;
     UPDATE row_debts SET why = 'due' WHERE key = ANY (keys);
     PERFORM see_debts(own, keys, digests) WHERE FOUND;
 END $$;
@@ -8906,13 +10191,19 @@ BEGIN
     SELECT system, timeline, NULL INTO job.known_system, job.known_timeline, job.lease_expires_at FROM database_history();
     job.standing_order_id := (SELECT id FROM standing_orders WHERE id = job.standing_order_id AND recorded_at < job.created_at);
     INSERT INTO deliveries SELECT * FROM jsonb_populate_record(NULL::deliveries, (written -> 'delivery') - 'upload_id' - 'deadline_missed') ON CONFLICT DO NOTHING;
+    -- A run has more pieces in its plan than the journals return, and so builds the others again.
+    UPDATE deliveries AS run SET (last_piece, planned_pieces, pieces_built_at) = (was.last_piece, was.planned_pieces, was.pieces_built_at)
+    FROM jsonb_populate_record(NULL::deliveries, written -> 'delivery') AS was
+    WHERE run.tenant_id = job.tenant_id AND run.delivery_key = job.delivery_key AND was.last_piece > coalesce(run.last_piece, 0);
     INSERT INTO export_jobs SELECT job.* ON CONFLICT (id) DO UPDATE
     SET (status, version, destination_id, scope, not_before, attempt_id, attempt_count, claimed_by, lease_expires_at, stop_request_id,
          cancellation_request_id, expected_file_name, expected_file_bytes, expected_file_sha256, delivery_authorized_at, publish_intended_at,
-         failure_reason, rejection, known_system, known_timeline, delivery_forgotten, row_count, created_at, created_by, occurrence)
+         failure_reason, rejection, known_system, known_timeline, delivery_forgotten, row_count, created_at, created_by, occurrence,
+         completed_by_pieces)
       = (job.status, job.version, job.destination_id, job.scope, job.not_before, job.attempt_id, job.attempt_count, job.claimed_by, NULL, job.stop_request_id,
          job.cancellation_request_id, job.expected_file_name, job.expected_file_bytes, job.expected_file_sha256, job.delivery_authorized_at, job.publish_intended_at,
-         job.failure_reason, job.rejection, job.known_system, job.known_timeline, job.delivery_forgotten, job.row_count, job.created_at, job.created_by, job.occurrence);
+         job.failure_reason, job.rejection, job.known_system, job.known_timeline, job.delivery_forgotten, job.row_count, job.created_at, job.created_by, job.occurrence,
+         job.completed_by_pieces);
     INSERT INTO cancellation_requests SELECT * FROM jsonb_populate_recordset(NULL::cancellation_requests, written -> 'cancellations') ON CONFLICT DO NOTHING;
     INSERT INTO export_attempt_events (job_id, attempt_id, kind, version, worker_id, observed_by, detail, recorded_at)
     SELECT job.id, job.attempt_id, kind, version, worker_id, observed_by, detail, recorded_at
@@ -8921,6 +10212,8 @@ BEGIN
       AND NOT EXISTS (SELECT FROM export_attempt_events WHERE job_id = job.id AND kind = event.kind AND recorded_at = event.recorded_at)
     ON CONFLICT DO NOTHING;
     INSERT INTO idempotency_keys SELECT * FROM jsonb_populate_recordset(NULL::idempotency_keys, written -> 'requests') ON CONFLICT DO NOTHING;
+    PERFORM keep_reply_fields(job.id, job.attempt_id, detail -> 'api') FROM export_attempt_events
+    WHERE job_id = job.id AND attempt_id = job.attempt_id AND detail ? 'api';
     DELETE FROM name_waits WHERE job_id = job.id;
     PERFORM return_turn(jsonb_populate_record(NULL::turns, written -> 'turn')) WHERE written ->> 'turn' IS NOT NULL;
     PERFORM return_files(job, written);
@@ -9005,10 +10298,18 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION return_period(job export_jobs, bound scheduled_jobs, written jsonb) FROM PUBLIC;
 
--- Lets each lost answer with bad news need a person, until it is fetched again. The partner may have removed it.
+-- Lets each lost answer with bad news need a person, until it is fetched again. The partner may have removed it. So
+-- does each one that a person had added.
 CREATE FUNCTION public.return_refusing_answers() RETURNS void
     LANGUAGE sql
     AS $$
+    INSERT INTO answers (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, added_by, added_because, stands_for,
+                         read_at, outcome, needs_person, problem)
+    SELECT lost.id, lost.tenant_id, destination_id, lost.name, listed_bytes, listed_modified, listed_at, added_by, added_because, stands_for,
+           clock_timestamp(), 'unreadable', true,
+           format('a restore has lost this answer%s; add it again', ' to ' || (content #>> '{entry,detail,about}'))
+    FROM journal_lines, jsonb_populate_record(NULL::answers, content #> '{entry,detail}') AS lost JOIN destinations ON destinations.id = destination_id
+    WHERE part = 'request' AND content #>> '{entry,action}' = 'add_answer' ON CONFLICT DO NOTHING;
     INSERT INTO answers (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, read_at, outcome, needs_person, problem)
     SELECT lost.id, lost.tenant_id, destination_id, lost.name, listed_bytes, listed_modified, listed_at, clock_timestamp(), 'unreadable', true,
            format('a restore has lost this answer, which may have refused rows or a file%s; unless it is fetched again, ask the partner to send it once more',
@@ -9052,6 +10353,35 @@ CREATE FUNCTION public.return_requests(person text) RETURNS jsonb
 $$;
 REVOKE ALL ON FUNCTION return_requests(person text) FROM PUBLIC;
 
+-- Gives all files of a set its returned approval, and records those before a returned file as delivered.
+CREATE FUNCTION public.return_rest_of_set(of_set uuid) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    closed export_jobs;
+BEGIN
+    -- One approval covers all files.
+    UPDATE kept_files AS kept
+    SET (approved_by, approved_at, approved_by_second_person, token_issued_by)
+      = (whole.approved_by, whole.approved_at, whole.approved_by_second_person, whole.token_issued_by)
+    FROM (SELECT one.* FROM export_jobs AS member JOIN kept_files AS one ON job_id = id
+          WHERE (member_of = of_set OR id = of_set) AND replaces_job_id IS NULL AND approved_by IS NOT NULL ORDER BY approved_at LIMIT 1) AS whole
+    WHERE kept.approved_by IS NULL AND kept.job_id = ANY (ARRAY(SELECT id FROM export_jobs WHERE member_of = of_set AND replaces_job_id IS NULL));
+    -- A file leaves only after all files before it are delivered.
+    FOR closed IN
+        WITH file AS (SELECT * FROM jobs_of_set(of_set))
+        UPDATE export_jobs SET status = 'Completed', delivery_forgotten = true, lease_expires_at = NULL, failure_reason = NULL
+        WHERE status IN ('Queued', 'Running', 'Delivering', 'Failed') AND id = ANY (ARRAY(
+            SELECT (job).id FROM file
+            WHERE place < (SELECT max(place) FROM file JOIN journal_lines ON attempt_id = (job).attempt_id WHERE is_returned AND fenced_at > last_acceptance())))
+        RETURNING *
+    LOOP
+        PERFORM announce_state(closed);
+        PERFORM review_row_batch(batch_id, false) FROM rows_carried_by(closed);
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION return_rest_of_set(of_set uuid) FROM PUBLIC;
+
 -- Puts the rows of a returned job on record. True if every record in force then has all that it had at the publish.
 CREATE FUNCTION public.return_rows(job public.export_jobs, batches jsonb) RETURNS boolean
     LANGUAGE plpgsql
@@ -9085,6 +10415,7 @@ BEGIN
     END IF;
     INSERT INTO turns (original_job_id, destination_id, serial, round, day) VALUES (turn.original_job_id, turn.destination_id, turn.serial, turn.round, turn.day)
     ON CONFLICT (original_job_id) DO UPDATE SET destination_id = excluded.destination_id, serial = excluded.serial, round = excluded.round, day = excluded.day;
+    UPDATE turns SET (counted_on, day_serial, rows_before) = (turn.counted_on, turn.day_serial, turn.rows_before) WHERE original_job_id = turn.original_job_id;
     UPDATE serial_numbers
     SET last = turn.serial, round = greatest(round, turn.round), spent_through = CASE WHEN round = turn.round THEN spent_through END
     WHERE destination_id = turn.destination_id AND turn.serial IS NOT NULL
@@ -9092,13 +10423,21 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION return_turn(turn turns) FROM PUBLIC;
 
+-- The parts of answers that return rows of a job.
+CREATE FUNCTION public.returning_parts(job uuid) RETURNS SETOF bigint
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT id FROM public.answer_parts WHERE job_id = job AND returned_at IS NOT NULL
+$$;
+REVOKE ALL ON FUNCTION returning_parts(job uuid) FROM PUBLIC;
+
 -- The positions of a batch that did not arrive, and become debts at the next build. Until then, a replacement can send
 -- the kept file.
 CREATE FUNCTION public.returning_rows(batch public.row_batches) RETURNS int4multirange
     LANGUAGE plpgsql STABLE
     AS $$
 BEGIN
-    IF NOT batch.counts_debts OR batch.rows_taken = 0 OR NOT (batch.is_open OR batch.held <> batch.applied) THEN
+    IF NOT batch.counts_debts OR batch.rows_taken = 0 OR NOT (batch.is_open OR batch.held <> batch.applied) OR is_queued_piece(batch.job_id) THEN
         RETURN '{}';
     END IF;
     RETURN (batch.applied - (standing_of_batch(batch)).held) * int4multirange(int4range(0, batch.rows_read));
@@ -9186,7 +10525,7 @@ BEGIN
                        AND (later.id = batch.id OR later.kind = 'release' OR (later.kind = 'file' AND scope_digest = batch.scope_digest)))
                      AND batch.began_at < statement_timestamp() - interval '7 days') AS is_stale
           FROM keyed JOIN row_records AS known ON destination_id = keyed.id AND retired_at IS NULL
-          JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open)
+          JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
           WHERE enabled AND (SELECT true FROM rows_owed_by(batch) WHERE NOT needs_person AND NOT is_carried LIMIT 1) GROUP BY keyed.id, query) AS waiting
     UNION ALL
     SELECT 'balance_failed', id, 'the balance', sentence, true FROM keyed JOIN row_balances ON destination_id = id
@@ -9264,13 +10603,15 @@ CREATE FUNCTION public.rows_owed_by(batch public.row_batches) RETURNS TABLE(key 
     LANGUAGE sql STABLE
     AS $$
     SELECT key, CASE WHEN is_missing THEN 'missing' ELSE why END, needs_person,
-           coalesce(carried_by = ANY (ARRAY(SELECT id FROM public.row_batches AS other WHERE record_id = batch.record_id AND is_open AND id <> batch.id
-                                              AND isempty(public.returning_rows(other)))), false),
+           coalesce(carried_by <@ (SELECT range_agg(int8range(id, id + 1)) FROM public.row_batches AS other
+                                   WHERE record_id = batch.record_id AND is_open AND id <> batch.id AND isempty(public.returning_rows(other))), false),
            is_surplus AND batch_id = batch.id AND NOT needs_person
     FROM public.debts_in(batch.record_id)
-    WHERE batch_id <= batch.id AND upper(owed_by) > batch.id AND owed_by @> batch.id
+    WHERE (SELECT NOT public.is_of_piece(batch)) AND batch_id <= batch.id AND upper(owed_by) > batch.id AND owed_by @> batch.id
       -- A new record begins in 1970, so it finds the rows of a retired one again, unless they are missing.
       AND (is_missing OR (SELECT retired_at IS NULL FROM public.row_records WHERE id = batch.record_id))
+    UNION ALL
+    SELECT *, false FROM public.debts_of_piece(batch) WHERE (SELECT public.is_of_piece(batch))
     UNION ALL
     SELECT key, 'due', false, false, false FROM public.row_entries
     WHERE batch_id = batch.id AND is_current AND position <@ (SELECT public.returning_rows(batch))
@@ -9363,6 +10704,17 @@ BEGIN
     END LOOP;
 END $$;
 REVOKE ALL ON FUNCTION rows_to_purge(of_record integer) FROM PUBLIC;
+
+-- The latest hundred rows that were given a label.
+CREATE FUNCTION public.rows_with_label(wanted uuid) RETURNS uuid[]
+    LANGUAGE sql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    SELECT ARRAY(SELECT DISTINCT key FROM (SELECT * FROM places_of_label(wanted) LIMIT 100) AS place, LATERAL (
+        SELECT key FROM row_entries WHERE batch_id = place.batch_id AND position >> 14 = place.position >> 14 AND position = place.position LIMIT 1) AS entry)
+$$;
+REVOKE ALL ON FUNCTION rows_with_label(wanted uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION rows_with_label TO waybill_api;
 
 -- Ends a schedule's current period early and creates its job, so that the next run starts where this one ends.
 CREATE FUNCTION public.run_schedule_now(of_chain uuid, known_definition jsonb, previous timestamp with time zone, period_end timestamp with time zone, person text, job uuid, key text, parameters jsonb) RETURNS text
@@ -9604,8 +10956,10 @@ CREATE FUNCTION public.settle_answer(of_answer uuid) RETURNS void
     LANGUAGE plpgsql
     AS $$
 BEGIN
+    UPDATE public.answers SET notices = words FROM public.notices_in_words(of_answer) AS words WHERE id = of_answer AND words IS NOT NULL;
     UPDATE public.answers
-    SET needs_person = dismissed_at IS NULL AND (outcome = 'unreadable' OR EXISTS (SELECT FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NULL))
+    SET needs_person = dismissed_at IS NULL
+                       AND (outcome = 'unreadable' OR notices IS NOT NULL OR EXISTS (SELECT FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NULL))
     WHERE id = of_answer;
     -- The hosts copy this entry to their journals, so that no restore loses a refusal in silence.
     INSERT INTO public.audit (tenant_id, actor, action, target, detail)
@@ -9616,11 +10970,14 @@ BEGIN
         SELECT left(string_agg(DISTINCT job.delivery_key, ', '), 200) AS keys FROM public.answer_parts JOIN public.export_jobs AS job ON job.id = job_id
         WHERE answer_id = of_answer AND (refusals > 0 OR counted_refused > 0 OR file_result IN ('refused', 'partly_accepted'))) AS refused
     WHERE id = of_answer AND (needs_person OR refused.keys IS NOT NULL);
+    PERFORM public.resolve_labels(part) FROM public.answer_parts AS part WHERE answer_id = of_answer AND job_id IS NOT NULL AND named_rows > 0;
+    PERFORM public.note_returns(answers) FROM public.answers WHERE id = of_answer AND rules ? 'reads_returns';
     -- No build may take a row while its release is withdrawn. A release takes this lock first, too.
     PERFORM FROM public.row_records
     WHERE destination_id = (SELECT destination_id FROM public.answers WHERE id = of_answer)
       AND EXISTS (SELECT FROM public.answer_parts AS part JOIN public.job_answers USING (job_id) WHERE part.answer_id = of_answer AND refused_rows > 0)
     ORDER BY id FOR NO KEY UPDATE;
+    UPDATE public.answer_parts SET refused_at = clock_timestamp() WHERE answer_id = of_answer AND job_id IS NOT NULL AND refusals > 0 AND refused_at IS NULL;
     PERFORM public.judge_answers(job_id)
     FROM (SELECT DISTINCT job_id FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NOT NULL ORDER BY job_id) AS tied;
 END $$;
@@ -9634,20 +10991,29 @@ CREATE FUNCTION public.settle_record(of_record integer) RETURNS boolean
 DECLARE
     batch row_batches;
     paying record;
+    handled bigint := 0;
+    removed bigint;
 BEGIN
     FOR batch IN SELECT * FROM row_batches WHERE record_id = of_record AND held <> applied LOOP
         PERFORM apply_row_batch(batch);
-        RETURN true;
+        -- One step takes many small batches. Each costs about as much as 64 rows.
+        handled := handled + batch.rows_taken + 64;
+        EXIT WHEN handled >= 16384;
     END LOOP;
-    IF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_record AND has_debts) THEN
+    IF handled > 0 THEN
+        RETURN true;
+    ELSIF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_record AND has_debts) THEN
         RETURN false;
     END IF;
     FOR paying IN SELECT * FROM paying_batches(of_record) LOOP
         DELETE FROM row_debts WHERE ctid = ANY (ARRAY(SELECT ctid FROM row_debts WHERE carried_by = paying.payer AND position <@ paying.arrived LIMIT 65536));
-        IF FOUND THEN
-            RETURN true;
-        END IF;
+        GET DIAGNOSTICS removed = ROW_COUNT;
+        handled := handled + removed;
+        EXIT WHEN handled >= 65536;
     END LOOP;
+    IF handled > 0 THEN
+        RETURN true;
+    END IF;
     UPDATE row_batches AS origin SET has_debts = false
     WHERE record_id = of_record AND has_debts AND rows_dropped = 0 AND (SELECT true FROM row_debts WHERE batch_id = origin.id LIMIT 1) IS NULL;
     PERFORM raise_debts(of_record);
@@ -9659,6 +11025,48 @@ REVOKE ALL ON FUNCTION settle_record(of_record integer) FROM PUBLIC;
 CREATE FUNCTION public.severity(result text) RETURNS integer
     LANGUAGE sql IMMUTABLE
     RETURN COALESCE(array_position('{received,accepted,partly_accepted,refused}'::text[], result), 0);
+
+-- How silence stands for the rows of a delivered file that no answer names. It is null unless it is agreed, and while
+-- anything else leaves those rows in doubt.
+CREATE FUNCTION public.silence_about(of_job uuid) RETURNS jsonb
+    LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    left_at timestamptz := greatest(job.delivery_authorized_at, job.publish_intended_at);
+    waits record;
+BEGIN
+    SELECT left_at + max(period) FILTER (WHERE is_silent) AS until, bool_and(left_at <@ silent_for) FILTER (WHERE is_silent) AS counts,
+           bool_or(lacks_answer) AS lacks_answer
+    INTO waits FROM answer_waits(job.destination_id, of_job);
+    IF waits.until IS NULL OR waits.lacks_answer OR job.status <> 'Completed'
+       OR EXISTS (SELECT FROM job_answers
+                  WHERE job_id = of_job AND (result = 'refused' OR is_disputed OR counts_disagree OR has_unplaced_doubts OR refused_groups + pending_rows > 0
+                                             OR (result = 'partly_accepted' AND refused_rows = 0)))
+       OR EXISTS (SELECT FROM events WHERE job_id = of_job AND type = 'job.contradicted' AND detail ->> 'status' = 'Completed') THEN
+        RETURN NULL;
+    END IF;
+    RETURN jsonb_build_object('until', waits.until, 'state', CASE
+        WHEN waits.counts THEN 'accepted' WHEN was_lost_since(left_at) THEN 'lost'
+        WHEN waits.until > statement_timestamp() THEN 'open' ELSE 'unconfirmed' END);
+END $$;
+REVOKE ALL ON FUNCTION silence_about(of_job uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION silence_about TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- The data files and the rows of a delivery, which may be a set.
+CREATE FUNCTION public.size_of_turn(original uuid, OUT files bigint, OUT row_total bigint) RETURNS record
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    SELECT greatest(count(most), 1), coalesce(sum(most), 0) INTO files, row_total
+    FROM (SELECT tenant_id, delivery_key FROM public.export_jobs WHERE id = original
+          UNION ALL
+          SELECT tenant_id, delivery_key FROM public.export_jobs WHERE member_of = original AND replaces_job_id IS NULL) AS file,
+         LATERAL (SELECT max(coalesce(job.row_count, (SELECT kept.row_count FROM public.kept_files AS kept WHERE job_id = job.id))) AS most
+                  FROM public.export_jobs AS job WHERE (job.tenant_id, job.delivery_key) = (file.tenant_id, file.delivery_key)) AS sent;
+END $$;
 
 -- The ids that stand for a batch in owed_by. Those of consecutive batches touch, so a long outage makes one range.
 CREATE FUNCTION public.span_of(batch public.row_batches) RETURNS int8multirange
@@ -9701,6 +11109,32 @@ BEGIN
     is_open := NOT isempty(unsettled - arrived);
 END $$;
 
+-- delivered, unknown, under_way, failed (it keeps its rows until a person decides), postponed (its rows go into a later
+-- piece, as when an API was busy) or unsent (given up, replaced or too late).
+CREATE FUNCTION public.standing_of_piece(job public.export_jobs) RETURNS text
+    LANGUAGE plpgsql STABLE
+    AS $_$
+BEGIN
+    IF job.status <> 'Failed' THEN
+        RETURN CASE WHEN job.status = 'Completed' THEN 'delivered' WHEN job.status = 'OutcomeUnknown' THEN 'unknown'
+                    WHEN job.status IN ('Queued', 'Running', 'Delivering') THEN 'under_way'
+                    WHEN job.rejection ->> 'code' = 'rows_moved_on' THEN 'postponed' ELSE 'unsent' END;
+    ELSIF EXISTS (SELECT FROM export_jobs AS one WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
+                    AND (created_at > job.created_at OR EXISTS (
+                         SELECT FROM cancellation_requests WHERE tenant_id = one.tenant_id AND job_id = one.id AND recorded_at > job.created_at OFFSET 0)))
+          OR EXISTS (SELECT FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND job_id = job.id
+                                            AND closed_as = 'dismissed' AND state = 'failed') THEN
+        RETURN 'unsent';
+    END IF;
+    -- A purge removes the event, and passes over a piece that needs a person.
+    RETURN CASE WHEN job.purged_at IS NOT NULL
+                     OR EXISTS (SELECT FROM export_attempt_events WHERE job_id = job.id AND attempt_id = job.attempt_id AND kind = 'Finished'
+                                                                    AND detail @? '$.**.was_unavailable')
+                        AND job.failure_reason = 'NotDelivered' AND NOT EXISTS (SELECT FROM job_answers WHERE job_id = job.id AND result = 'refused')
+                THEN 'postponed' ELSE 'failed' END;
+END $_$;
+REVOKE ALL ON FUNCTION standing_of_piece(job export_jobs) FROM PUBLIC;
+
 -- How the latest recorded version of each row stands, and in which job. The standing is null if no file has the row.
 CREATE FUNCTION public.standing_of_rows(keys uuid[]) RETURNS TABLE(place bigint, standing text, digest bigint, built_at timestamp with time zone, job uuid)
     LANGUAGE plpgsql STABLE
@@ -9715,6 +11149,7 @@ BEGIN
     file AS (
         SELECT batch.id, batch.built_at, (carrier.job).id AS job, (carrier.job).created_at, coalesce(carrier.positions, '{[0,)}') AS positions,
                answers.refused_rows > 0 AS has_refusals,
+               CASE WHEN answers.refused_rows > 0 THEN written_off_parts((carrier.job).id) END AS written_off,
                -- Any row that the partner has not named may be among those that they lack.
                answers.result = 'partly_accepted' AND NOT answers.accepts_the_rest
                    AND (answers.counts_disagree OR answers.refused_groups > 0 OR answers.refused_rows = 0) AS has_unnamed_refusals,
@@ -9743,7 +11178,8 @@ BEGIN
     SELECT found.place,
            CASE WHEN has_refusals AND EXISTS (SELECT FROM findings_about(found.key) WHERE result = 'refused' OFFSET 0)
                      AND (verdict_of_row(part.job, found.key)).result = 'refused'
-                    THEN CASE WHEN (verdict_of_row(part.job, found.key)).is_disputed THEN 'in_doubt' WHEN is_given_up THEN 'written_off' ELSE 'refused' END
+                    THEN CASE WHEN (verdict_of_row(part.job, found.key)).is_disputed THEN 'in_doubt'
+                              WHEN is_given_up OR is_refused_in(written_off, found.key) THEN 'written_off' ELSE 'refused' END
                 WHEN part.standing = 'refused' AND is_given_up THEN 'written_off'
                 WHEN part.standing = 'delivered' AND has_unnamed_refusals
                      AND NOT EXISTS (SELECT FROM findings_about(found.key) AS said JOIN answer_parts AS tied ON tied.id = said.part_id
@@ -9813,7 +11249,7 @@ BEGIN
                   WHERE key.tenant_id = failed.tenant_id AND key.delivery_key = failed.delivery_key AND removed_at IS NOT NULL)
           OR EXISTS (SELECT FROM turns
                      WHERE original_job_id = coalesce(failed.replaces_job_id, failed.id) AND released_by IS NOT NULL)
-          OR (coalesce(failed.resends, set_of(failed)) IS NOT NULL
+          OR (coalesce(failed.resends, failed.piece_of, set_of(failed)) IS NOT NULL
               AND (NOT EXISTS (SELECT FROM file_for_replacement(failed.tenant_id, failed.delivery_key)) OR set_has_ended(set_of(failed)))) THEN
         verdict := 'not_replaceable';
     ELSIF failed.publish_intended_at IS NOT NULL OR failed.failure_reason NOT IN ('AttemptsExhausted', 'NotDelivered') THEN
@@ -9889,6 +11325,40 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION state_last_serial(destination uuid, stated bigint, keep uuid[], renumber uuid[], of_day date, started_again boolean) FROM PUBLIC;
 GRANT ALL ON FUNCTION state_last_serial TO waybill_api;
+
+-- The state of a delivery on a line that also stands for its pieces. Their problems are their own, so delivery_state
+-- leaves them out.
+CREATE FUNCTION public.state_with_pieces(tenant uuid, key text, OUT state text, OUT job uuid) RETURNS record
+    LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    SET jit TO 'off'
+    AS $$
+DECLARE
+    run uuid := (SELECT original_job_id FROM deliveries WHERE tenant_id = tenant AND delivery_key = key AND last_piece IS NOT NULL);
+    pieces jsonb;
+BEGIN
+    SELECT own.state, own.job INTO state, job FROM delivery_state(tenant, key) AS own;
+    IF state = 'delivered' AND EXISTS (SELECT FROM unread_results WHERE job_id = job UNION ALL SELECT FROM unread_results WHERE run IS NOT NULL AND run_id = run) THEN
+        state := 'contradicted';
+    END IF;
+    IF run IS NULL THEN
+        RETURN;
+    END IF;
+    pieces := (SELECT describe_pieces(one) FROM export_jobs AS one WHERE id = job);
+    state := CASE
+        WHEN pieces -> 'problems' <> '[]' THEN pieces #>> '{problems,0,state}'
+        WHEN state NOT IN ('delivered', 'rows_settled') THEN state
+        WHEN pieces -> 'under_way' <> '0' THEN 'waiting'
+        WHEN pieces_owe_rows(run) THEN CASE WHEN caller_is_0_3_0() THEN 'waiting' ELSE 'rows_to_follow' END
+        WHEN pieces -> 'unsent' <> '0' OR EXISTS (
+            SELECT FROM export_jobs AS piece WHERE piece_of = run AND (
+                SELECT true FROM problems AS one WHERE tenant_id = tenant AND delivery_key = piece.delivery_key
+                                                   AND closed_as = 'dismissed' AND one.state = 'contradicted' LIMIT 1)) THEN 'dismissed'
+        ELSE state END;
+END $$;
+REVOKE ALL ON FUNCTION state_with_pieces(tenant uuid, key text, OUT state text, OUT job uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION state_with_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 -- How a delivery stands, given how its file stands and which of its rows are owed.
 CREATE FUNCTION public.state_with_rows(tenant uuid, of_key text, of_file text, shown uuid) RETURNS text
@@ -9997,14 +11467,14 @@ CREATE FUNCTION public.successor_of_batch(batch public.row_batches) RETURNS uuid
     LANGUAGE plpgsql STABLE
     AS $$
 BEGIN
-    IF NOT isempty(batch.held) THEN
+    IF NOT isempty(batch.held) OR is_of_piece(batch) THEN
         RETURN NULL;
     END IF;
     RETURN (SELECT (later).job_id
             FROM (SELECT later FROM public.row_batches AS later
                   WHERE record_id = batch.record_id AND coalesce(built_at, 'infinity') >= batch.returned_at
                   ORDER BY coalesce(built_at, 'infinity') LIMIT 1000) AS next, public.standing_of_batch(later) AS now
-            WHERE (later).kind = 'file' AND (later).repeats IS NULL AND (later).scope_digest = batch.scope_digest
+            WHERE (later).kind = 'file' AND (later).repeats IS NULL AND NOT is_of_piece(later) AND (later).scope_digest = batch.scope_digest
               AND (later).began_at >= batch.returned_at AND (later).rows_deferred = 0
               AND NOT now.is_open AND NOT isempty(now.held) AND int4range(0, (later).rows_read) <@ now.held
             LIMIT 1);
@@ -10223,8 +11693,10 @@ BEGIN
     UPDATE serial_numbers
     SET last = taken.number, round = greatest(round, taken.in_round), spent_through = CASE WHEN round = taken.in_round THEN spent_through END
     WHERE destination_id = destination.id AND taken.number IS NOT NULL;
-    INSERT INTO turns (original_job_id, destination_id, serial, round, day) VALUES (original, destination.id, taken.number, taken.in_round, of_day)
-    ON CONFLICT (original_job_id) DO UPDATE SET serial = excluded.serial, round = excluded.round, day = excluded.day;
+    INSERT INTO turns (original_job_id, destination_id, serial, round, day, counted_on, day_serial, rows_before)
+    SELECT original, destination.id, taken.number, taken.in_round, of_day, counts.* FROM next_counts(destination.id, time_in_names(original), taken.number) AS counts
+    ON CONFLICT (original_job_id) DO UPDATE SET serial = excluded.serial, round = excluded.round, day = excluded.day,
+        counted_on = excluded.counted_on, day_serial = excluded.day_serial, rows_before = excluded.rows_before;
 END $$;
 REVOKE ALL ON FUNCTION take_turn(job export_jobs) FROM PUBLIC;
 
@@ -10325,6 +11797,27 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION totals_of(senders export_jobs[]) FROM PUBLIC;
 
+-- The first pieces of a run that need a person.
+CREATE FUNCTION public.troubled_pieces(run public.export_jobs, most integer) RETURNS TABLE(job uuid, delivery_key text, name text, state text)
+    LANGUAGE plpgsql STABLE ROWS 5
+    AS $$
+DECLARE
+    problem uuid;
+BEGIN
+    FOR problem IN
+        SELECT id FROM problems AS one WHERE tenant_id = run.tenant_id AND closed_at IS NULL AND destination_id = run.destination_id
+          AND (SELECT piece_of FROM export_jobs AS piece WHERE tenant_id = one.tenant_id AND piece.delivery_key = one.delivery_key LIMIT 1)
+              = coalesce(run.replaces_job_id, run.id)
+        ORDER BY opened_at
+    LOOP
+        RETURN QUERY SELECT one.job_id, one.delivery_key, (SELECT kept.name FROM kept_files AS kept WHERE job_id = one.job_id), one.state
+                     FROM open_problems AS one WHERE id = problem AND needs_person;
+        most := most - FOUND::integer;
+        EXIT WHEN most = 0;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION troubled_pieces(run export_jobs, most integer) FROM PUBLIC;
+
 -- Ends the wait of records of rows that have got everything back.
 CREATE FUNCTION public.trust_records(of_destinations uuid[]) RETURNS void
     LANGUAGE sql
@@ -10346,6 +11839,28 @@ BEGIN
             WHERE turn.released_by IS NULL AND EXISTS (SELECT FROM public.destinations WHERE id = destination AND rules ? 'in_order')
             HAVING NOT bool_or(job.status = 'Completed'));
 END $$;
+
+-- The pieces of a run that have not arrived, with the standing of each and the time at which it ended.
+CREATE FUNCTION public.undelivered_pieces(run uuid) RETURNS TABLE(original uuid, standing text, ended_at timestamp with time zone)
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN QUERY
+    SELECT id, 'under_way', NULL::timestamptz FROM export_jobs
+    WHERE piece_of = run AND status IN ('Queued', 'Running', 'Delivering') AND replaces_job_id IS NULL
+    UNION ALL
+    SELECT first.id, CASE WHEN (shown).status <> 'Failed' THEN standing_of_piece(shown)
+                          WHEN fate_of_rows(shown) = 'in_doubt' THEN 'unknown'
+                          WHEN awaits_standing_order(shown) IS NOT NULL THEN 'under_way' ELSE standing_of_piece(shown) END,
+           -- Evidence may show only later that a piece has not arrived.
+           (SELECT coalesce(max(recorded_at), first.created_at) FROM export_attempt_events WHERE job_id = (shown).id AND kind <> 'DeliveryEvidence')
+    FROM export_jobs AS first, LATERAL (
+        SELECT shown FROM export_jobs AS shown WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key
+        ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1) AS latest
+    WHERE first.piece_of = run AND first.status IN ('Failed', 'OutcomeUnknown', 'Canceled', 'Stopped', 'Rejected') AND first.replaces_job_id IS NULL
+      AND (shown).status <> 'Completed';
+END $$;
+REVOKE ALL ON FUNCTION undelivered_pieces(run uuid) FROM PUBLIC;
 
 -- The publishes that a witness or another entry shows, and that neither the backup nor a journal has.
 CREATE FUNCTION public.unjournaled_publishes() RETURNS SETOF text
@@ -10458,7 +11973,7 @@ BEGIN
     SELECT said.result, said.code, said.reason, min(tied.listed_at) FILTER (WHERE said.result = 'refused') OVER () AS refused_at,
            max(tied.listed_at) FILTER (WHERE said.result = 'accepted') OVER () AS accepted_at INTO named
     FROM findings_about(digest) AS said JOIN parts_of_job(of_job) AS tied ON said.part_id = (tied.part).id
-    WHERE NOT said.is_group ORDER BY severity(said.result) DESC, tied.listed_at DESC LIMIT 1;
+    WHERE NOT said.is_group ORDER BY severity(said.result) DESC, said.result = 'accepted' AND said.reason IS NULL, tied.listed_at DESC LIMIT 1;
     is_disputed := coalesce(standing.is_disputed OR (named.result = 'refused' AND named.accepted_at >= named.refused_at), false);
     IF named.result IS DISTINCT FROM 'refused' AND (standing.result = 'refused' OR standing.is_disputed) THEN
         result := 'refused';
@@ -10486,6 +12001,8 @@ CREATE FUNCTION public.verdicts_on_offer(own public.row_batches, keys uuid[], di
                       OR (SELECT is_open FROM public.row_batches WHERE id = entry.batch_id) THEN 'take' END
         WHEN own.send = 'all' THEN 'take'
         WHEN entry.batch_id IS NOT NULL AND (own.send = 'once' OR entry.digest = one.digest) THEN NULL
+        WHEN entry.batch_id IN (SELECT id FROM public.row_batches WHERE record_id = own.record_id AND has_returns)
+             AND public.has_come_back(one.key, entry.batch_id) THEN NULL
         WHEN (SELECT public.is_withheld(debt, one.digest) FROM public.row_debts AS debt WHERE debt.key = one.key) THEN 'hold'
         -- A new version leaves only after the older one has arrived, and only from a snapshot that is certainly newer.
         WHEN entry.batch_id IS NULL OR (SELECT NOT is_open AND built_at < own.began_at FROM public.row_batches WHERE id = entry.batch_id) THEN 'take'
@@ -10743,3 +12260,20 @@ BEGIN
     INSERT INTO row_entries (key, digest, batch_id, position) SELECT key, digest, skip, row_number() OVER () - 1 FROM ended;
 END $$;
 REVOKE ALL ON FUNCTION write_off(of_record integer, keys uuid[], person text, words_of_person text) FROM PUBLIC;
+
+-- The parts whose refusals a person has given up, if the job has a return or a later refusal. A decision about that is
+-- not about these.
+CREATE FUNCTION public.written_off_parts(of_job uuid) RETURNS bigint[]
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    given_up timestamptz := (
+        SELECT max(problem.raised_at) FROM export_jobs AS job, LATERAL (
+            SELECT * FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = owed_key(job) OFFSET 0) AS problem
+        WHERE job.id = of_job AND closed_as = 'dismissed' AND state = 'rows_refused');
+BEGIN
+    RETURN (SELECT array_agg(id) FILTER (WHERE coalesce(refused_at, (SELECT read_at FROM answers WHERE id = answer_id)) <= given_up)
+            FROM answer_parts WHERE given_up IS NOT NULL AND job_id = of_job AND refusals > 0
+            HAVING bool_or(returned_at IS NOT NULL OR refused_at > given_up));
+END $$;
+REVOKE ALL ON FUNCTION written_off_parts(of_job uuid) FROM PUBLIC;

@@ -21,7 +21,8 @@ ALTER TABLE row_batches ADD COLUMN has_returns boolean NOT NULL DEFAULT false;
 CREATE INDEX ix_row_batches_returns ON row_batches (record_id) WHERE has_returns;
 COMMENT ON COLUMN row_batches.has_returns IS 'A reader of returns has found one of its rows.';
 
-ALTER TABLE answer_parts ADD COLUMN returned_at timestamptz;
+ALTER TABLE answer_parts ADD COLUMN refused_at timestamptz, ADD COLUMN returned_at timestamptz;
+COMMENT ON COLUMN answer_parts.refused_at IS 'Since when it refuses rows of its job. It is null if that began before 0.4.0.';
 COMMENT ON COLUMN answer_parts.returned_at IS 'Since when its refusals count for its job as returns. It is null for any other part.';
 COMMENT ON COLUMN answer_parts.tied_by IS 'key, name, stem, serial, reference, rows, labels, request or person.';
 

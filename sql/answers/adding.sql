@@ -54,6 +54,8 @@ BEGIN
     SELECT part, row_number() OVER (), false, digest, 'refused', word, words, their_reason FROM jsonb_to_recordset(refused) AS named (digest uuid, words text[]);
     UPDATE answers SET read_at = clock_timestamp(), outcome = 'read',
                        rules = jsonb_build_object('query', answered_query(of_job), 'accepts_unnamed_rows', false, 'keep_seconds', 90 * 86400)
+                           || (SELECT CASE WHEN said IS NULL AND own.rules @? '$.answers.**.reads_returns' THEN jsonb '{"reads_returns": true}' ELSE '{}' END
+                               FROM destinations AS own WHERE own.id = job.destination_id)
     WHERE id = answer;
     PERFORM settle_answer(answer);
     -- Otherwise only a host that fetches answers does this.

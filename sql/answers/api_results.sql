@@ -128,3 +128,11 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION part_for_own_job IS 'Finds or creates a part of an API''s answer. It is about the job that was asked for, unless it quotes something else.';
 REVOKE ALL ON FUNCTION part_for_own_job FROM PUBLIC;
+
+CREATE VIEW unread_results AS
+SELECT answer.id AS answer_id, about_job AS job_id, coalesce((SELECT piece_of FROM export_jobs WHERE id = job.replaces_job_id), job.piece_of) AS run_id
+FROM answers AS answer, LATERAL (SELECT id, replaces_job_id, piece_of FROM export_jobs WHERE id = about_job AND status = 'Completed' OFFSET 0) AS job
+WHERE needs_person AND outcome = 'unreadable' AND about_job IS NOT NULL
+  AND NOT EXISTS (SELECT FROM answer_parts WHERE job_id = job.id AND tied_by = 'person' AND file_result IS NOT NULL OFFSET 0);
+COMMENT ON VIEW unread_results IS 'The delivered jobs whose import may have failed: the API''s result is missing or unreadable, and no person has said what it is.';
+GRANT SELECT ON unread_results TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;

@@ -53,10 +53,15 @@ BEGIN
         ON CONFLICT DO NOTHING;
     END LOOP;
     DELETE FROM answer_readers WHERE destination_id = NEW.id AND key <> ALL (new_keys);
+    -- A longer period takes back the silence that has counted too early.
+    UPDATE answer_readers SET silent_for = silent_for * tstzmultirange(tstzrange(NULL, clock_timestamp() - make_interval(secs => (one ->> 'period_seconds')::float8)))
+    FROM answer_readers_in(NEW.rules) AS one WHERE destination_id = NEW.id AND key = reader_key(one);
     -- Unreadable answers that nobody has dismissed are read again after any change. Waybill itself dismisses only halves.
     UPDATE answers SET read_at = NULL, outcome = NULL, reading = NULL
-    WHERE cardinality(new_keys) > 1 AND destination_id = NEW.id
-      AND (outcome = 'other_kind' OR (has_added AND outcome = 'unreadable' AND dismissed_by <> 'Waybill'))
+    WHERE new_keys <> '{}' AND destination_id = NEW.id
+      AND ((outcome = 'other_kind' AND cardinality(new_keys) > 1) OR (has_added AND outcome = 'unreadable' AND dismissed_by <> 'Waybill')
+           -- Wrong settings may have found nothing in a file with returns.
+           OR (outcome = 'read' AND NOT EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id OFFSET 0)))
       AND id NOT IN (SELECT stands_for FROM answers WHERE destination_id = NEW.id AND outcome = 'read' AND stands_for IS NOT NULL)
       AND EXISTS (SELECT FROM uploads WHERE uploads.id = upload_id AND removed_at IS NULL);
     RETURN NULL;

@@ -29,14 +29,17 @@ COMMENT ON FUNCTION has_come_back IS 'True if the partner has returned a row as 
 REVOKE ALL ON FUNCTION has_come_back FROM PUBLIC;
 
 CREATE FUNCTION written_off_parts(of_job uuid) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    given_up timestamptz := (
+        SELECT max(problem.raised_at) FROM export_jobs AS job, LATERAL (
+            SELECT * FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = owed_key(job) OFFSET 0) AS problem
+        WHERE job.id = of_job AND closed_as = 'dismissed' AND state = 'rows_refused');
 BEGIN
-    RETURN (SELECT array_agg(part.id) FROM answer_parts AS part
-            WHERE part.job_id = of_job AND returned_at IS NOT NULL AND returned_at <= (
-                SELECT max(problem.raised_at) FROM export_jobs AS job, LATERAL (
-                    SELECT * FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = owed_key(job) OFFSET 0) AS problem
-                WHERE job.id = of_job AND closed_as = 'dismissed' AND state = 'rows_refused'));
+    RETURN (SELECT array_agg(id) FILTER (WHERE coalesce(refused_at, (SELECT read_at FROM answers WHERE id = answer_id)) <= given_up)
+            FROM answer_parts WHERE given_up IS NOT NULL AND job_id = of_job AND refusals > 0
+            HAVING bool_or(returned_at IS NOT NULL OR refused_at > given_up));
 END $$;
-COMMENT ON FUNCTION written_off_parts IS 'The parts whose returns a person has given up, or null. Returns come one by one, and a decision about a later one is not about these.';
+COMMENT ON FUNCTION written_off_parts IS 'The parts whose refusals a person has given up, if the job has a return or a later refusal. A decision about that is not about these.';
 REVOKE ALL ON FUNCTION written_off_parts FROM PUBLIC;
 
 CREATE FUNCTION is_refused_in(parts bigint[], digest uuid) RETURNS boolean LANGUAGE plpgsql STABLE STRICT AS $$

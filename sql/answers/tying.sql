@@ -143,6 +143,7 @@ BEGIN
     WHERE destination_id = (SELECT destination_id FROM public.answers WHERE id = of_answer)
       AND EXISTS (SELECT FROM public.answer_parts AS part JOIN public.job_answers USING (job_id) WHERE part.answer_id = of_answer AND refused_rows > 0)
     ORDER BY id FOR NO KEY UPDATE;
+    UPDATE public.answer_parts SET refused_at = clock_timestamp() WHERE answer_id = of_answer AND job_id IS NOT NULL AND refusals > 0 AND refused_at IS NULL;
     PERFORM public.judge_answers(job_id)
     FROM (SELECT DISTINCT job_id FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NOT NULL ORDER BY job_id) AS tied;
 END $$;
@@ -184,6 +185,9 @@ GRANT EXECUTE ON FUNCTION tie_answer TO waybill_api;
 CREATE FUNCTION dismiss_answer(tenant uuid, of_answer uuid, person text, reason text) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
+    IF EXISTS (SELECT FROM unread_results WHERE answer_id = of_answer) THEN
+        RETURN 'ResultUnknown';
+    END IF;
     UPDATE answers SET needs_person = false, dismissed_by = person, dismissed_because = reason, dismissed_at = clock_timestamp()
     WHERE tenant_id = tenant AND id = of_answer AND needs_person;
     RETURN CASE WHEN FOUND THEN 'Dismissed' WHEN EXISTS (SELECT FROM answers WHERE tenant_id = tenant AND id = of_answer) THEN 'NothingToDismiss'
@@ -199,6 +203,7 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
         UPDATE answers AS earlier SET needs_person = false, dismissed_by = person, dismissed_because = reason, dismissed_at = clock_timestamp()
         FROM answers AS named
         WHERE named.tenant_id = tenant AND named.id = of_answer AND earlier.destination_id = named.destination_id AND earlier.needs_person
+          AND earlier.id NOT IN (SELECT answer_id FROM unread_results) AND of_answer NOT IN (SELECT answer_id FROM unread_results)
           AND earlier.listed_at < named.listed_at AND earlier.listed_modified <= named.listed_modified
         RETURNING 1)
     SELECT count(*) FROM dismissed

@@ -171,7 +171,7 @@ BEGIN
     judged AS MATERIALIZED (
         SELECT original.*,
                CASE WHEN NOT EXISTS (SELECT FROM public.problems WHERE tenant_id = tenant AND delivery_key = original.delivery_key)
-                         AND original.completed_by_pieces IS NULL
+                         AND original.completed_by_pieces IS NULL AND original.id NOT IN (SELECT job_id FROM public.unread_results)
                          AND (original.status <> 'Queued' OR (SELECT true FROM public.export_jobs WHERE piece_of = original.id LIMIT 1) IS NULL)
                          AND original.id NOT IN (SELECT job_id FROM public.row_batches WHERE has_debts AND job_id IS NOT NULL)
                          AND (original.status <> 'Canceled' OR (SELECT true FROM public.row_batches WHERE job_id = original.id LIMIT 1) IS NULL)

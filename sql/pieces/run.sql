@@ -125,6 +125,9 @@ DECLARE
     pieces jsonb;
 BEGIN
     SELECT own.state, own.job INTO state, job FROM delivery_state(tenant, key) AS own;
+    IF state = 'delivered' AND EXISTS (SELECT FROM unread_results WHERE job_id = job UNION ALL SELECT FROM unread_results WHERE run IS NOT NULL AND run_id = run) THEN
+        state := 'contradicted';
+    END IF;
     IF run IS NULL THEN
         RETURN;
     END IF;

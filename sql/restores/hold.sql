@@ -68,7 +68,7 @@ BEGIN
                            WHERE coalesce(accepted.job_id, job) = job AND accepted.recorded_at > created_at)));
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION close_held_job IS 'The one change of state outside allowed_transitions, possible only for a job that a restore affected.';
+COMMENT ON FUNCTION close_held_job IS 'A change of state outside allowed_transitions, possible only for a job that a restore affected.';
 REVOKE ALL ON FUNCTION close_held_job FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION close_held_job TO waybill_corrector;
 

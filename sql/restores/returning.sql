@@ -20,6 +20,7 @@ BEGIN
     END IF;
     INSERT INTO turns (original_job_id, destination_id, serial, round, day) VALUES (turn.original_job_id, turn.destination_id, turn.serial, turn.round, turn.day)
     ON CONFLICT (original_job_id) DO UPDATE SET destination_id = excluded.destination_id, serial = excluded.serial, round = excluded.round, day = excluded.day;
+    UPDATE turns SET (counted_on, day_serial, rows_before) = (turn.counted_on, turn.day_serial, turn.rows_before) WHERE original_job_id = turn.original_job_id;
     UPDATE serial_numbers
     SET last = turn.serial, round = greatest(round, turn.round), spent_through = CASE WHEN round = turn.round THEN spent_through END
     WHERE destination_id = turn.destination_id AND turn.serial IS NOT NULL
@@ -125,13 +126,19 @@ BEGIN
     SELECT system, timeline, NULL INTO job.known_system, job.known_timeline, job.lease_expires_at FROM database_history();
     job.standing_order_id := (SELECT id FROM standing_orders WHERE id = job.standing_order_id AND recorded_at < job.created_at);
     INSERT INTO deliveries SELECT * FROM jsonb_populate_record(NULL::deliveries, (written -> 'delivery') - 'upload_id' - 'deadline_missed') ON CONFLICT DO NOTHING;
+    -- A run has more pieces in its plan than the journals return, and so builds the others again.
+    UPDATE deliveries AS run SET (last_piece, planned_pieces, pieces_built_at) = (was.last_piece, was.planned_pieces, was.pieces_built_at)
+    FROM jsonb_populate_record(NULL::deliveries, written -> 'delivery') AS was
+    WHERE run.tenant_id = job.tenant_id AND run.delivery_key = job.delivery_key AND was.last_piece > coalesce(run.last_piece, 0);
     INSERT INTO export_jobs SELECT job.* ON CONFLICT (id) DO UPDATE
     SET (status, version, destination_id, scope, not_before, attempt_id, attempt_count, claimed_by, lease_expires_at, stop_request_id,
          cancellation_request_id, expected_file_name, expected_file_bytes, expected_file_sha256, delivery_authorized_at, publish_intended_at,
-         failure_reason, rejection, known_system, known_timeline, delivery_forgotten, row_count, created_at, created_by, occurrence)
+         failure_reason, rejection, known_system, known_timeline, delivery_forgotten, row_count, created_at, created_by, occurrence,
+         completed_by_pieces)
       = (job.status, job.version, job.destination_id, job.scope, job.not_before, job.attempt_id, job.attempt_count, job.claimed_by, NULL, job.stop_request_id,
          job.cancellation_request_id, job.expected_file_name, job.expected_file_bytes, job.expected_file_sha256, job.delivery_authorized_at, job.publish_intended_at,
-         job.failure_reason, job.rejection, job.known_system, job.known_timeline, job.delivery_forgotten, job.row_count, job.created_at, job.created_by, job.occurrence);
+         job.failure_reason, job.rejection, job.known_system, job.known_timeline, job.delivery_forgotten, job.row_count, job.created_at, job.created_by, job.occurrence,
+         job.completed_by_pieces);
     INSERT INTO cancellation_requests SELECT * FROM jsonb_populate_recordset(NULL::cancellation_requests, written -> 'cancellations') ON CONFLICT DO NOTHING;
     INSERT INTO export_attempt_events (job_id, attempt_id, kind, version, worker_id, observed_by, detail, recorded_at)
     SELECT job.id, job.attempt_id, kind, version, worker_id, observed_by, detail, recorded_at
@@ -140,6 +147,8 @@ BEGIN
       AND NOT EXISTS (SELECT FROM export_attempt_events WHERE job_id = job.id AND kind = event.kind AND recorded_at = event.recorded_at)
     ON CONFLICT DO NOTHING;
     INSERT INTO idempotency_keys SELECT * FROM jsonb_populate_recordset(NULL::idempotency_keys, written -> 'requests') ON CONFLICT DO NOTHING;
+    PERFORM keep_reply_fields(job.id, job.attempt_id, detail -> 'api') FROM export_attempt_events
+    WHERE job_id = job.id AND attempt_id = job.attempt_id AND detail ? 'api';
     DELETE FROM name_waits WHERE job_id = job.id;
     PERFORM return_turn(jsonb_populate_record(NULL::turns, written -> 'turn')) WHERE written ->> 'turn' IS NOT NULL;
     PERFORM return_files(job, written);

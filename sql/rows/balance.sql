@@ -10,7 +10,7 @@ BEGIN
     file AS (
         SELECT batch.id, batch.built_at, (carrier.job).id AS job, (carrier.job).created_at, coalesce(carrier.positions, '{[0,)}') AS positions,
                answers.refused_rows > 0 AS has_refusals,
-               CASE WHEN batch.has_returns THEN written_off_parts((carrier.job).id) END AS written_off,
+               CASE WHEN answers.refused_rows > 0 THEN written_off_parts((carrier.job).id) END AS written_off,
                -- Any row that the partner has not named may be among those that they lack.
                answers.result = 'partly_accepted' AND NOT answers.accepts_the_rest
                    AND (answers.counts_disagree OR answers.refused_groups > 0 OR answers.refused_rows = 0) AS has_unnamed_refusals,

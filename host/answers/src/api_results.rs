@@ -30,13 +30,20 @@ pub(crate) async fn fetch_due(visit: &Visit<'_>, terms: &ApiTerms, sessions: &Se
     fetched
 }
 
-async fn fetch_all(visit: &Visit<'_>, terms: &ApiTerms, sessions: &SessionCache, held: &mut Option<RoundSession>) -> Result<(), RoundError> {
+async fn fetch_all(
+    visit: &Visit<'_>,
+    terms: &ApiTerms,
+    sessions: &SessionCache,
+    held: &mut Option<RoundSession>,
+) -> Result<(), RoundError> {
     let (readers, began, mut result) = (visit.readers(), Instant::now(), Ok(()));
     let pause = Duration::from_secs(readers.iter().map(|one| one.rules.every_seconds).min().unwrap_or_default());
     while let Some(awaited) = api_results::next_awaited(visit.pool, visit.round, &terms.results, pause).await? {
         for route in &awaited.routes {
             if route == COMMIT {
-                let why = format!("the reply to the commit was lost, cut or longer than 8 MiB, and may have refused rows; {ASK_THE_PARTNER}");
+                let why = format!(
+                    "the reply to the commit was lost, cut or longer than 8 MiB, and may have refused rows; {ASK_THE_PARTNER}"
+                );
                 api_results::add_missing(visit.pool, awaited.job, route, &why).await?;
                 continue;
             }
@@ -60,7 +67,13 @@ async fn fetch_all(visit: &Visit<'_>, terms: &ApiTerms, sessions: &SessionCache,
     result
 }
 
-async fn fetch_one(visit: &Visit<'_>, terms: &ApiTerms, session: &Session, awaited: &AwaitedResult, route: &str) -> Result<(), RoundError> {
+async fn fetch_one(
+    visit: &Visit<'_>,
+    terms: &ApiTerms,
+    session: &Session,
+    awaited: &AwaitedResult,
+    route: &str,
+) -> Result<(), RoundError> {
     let (job, is_in_time) = (awaited.job, awaited.waited_seconds < visit.rules.period_seconds);
     let why = match download(visit, terms, session, awaited, route).await? {
         Ok((content, pages)) => {
@@ -88,7 +101,9 @@ async fn download(
 ) -> Result<Result<(SpoolFile, Vec<i64>), NoResult>, RoundError> {
     // At another server, the same id stands for another import.
     if let Some(server) = awaited.server.as_ref().filter(|server| !visit.served.destination.sees(server)) {
-        return Ok(Err(NoResult::Unusable(format!("the file went to {server}, and the destination lies elsewhere now"))));
+        return Ok(Err(NoResult::Unusable(format!(
+            "the file went to {server}, and the destination lies elsewhere now"
+        ))));
     }
     let mut pages = match ResultPages::open(session, terms, route, awaited.values.clone()).await {
         Ok(pages) => pages,

@@ -10,8 +10,8 @@ use uuid::Uuid;
 use waybill_remote::{Session, SessionCache};
 use waybill_rules::job::facts::{Entry, Found};
 use waybill_spool::{Draft, SpoolFile};
-use waybill_store::answers::fetching::{self, StoredContent};
 use waybill_store as store;
+use waybill_store::answers::fetching::{self, StoredContent};
 
 use crate::error::RoundError;
 use crate::memory::FolderMemory;
@@ -55,7 +55,9 @@ async fn list(
                 if listed.len() >= MOST_LISTED {
                     result = result.and(Err(RoundError::TooMany(MOST_LISTED)));
                 }
-                listed.retain(|file| file.kind != "directory" && !listed_patterns.iter().any(|one| one.matches(&file.name)));
+                listed.retain(|file| {
+                    file.kind != "directory" && !listed_patterns.iter().any(|one| one.matches(&file.name))
+                });
                 listed.sort_by(|one, other| one.name.cmp(&other.name));
                 files.append(&mut listed);
                 listed_patterns.push(&rules.name);
@@ -162,7 +164,11 @@ async fn download(visit: &Visit<'_>, session: &Session, file: &Entry) -> Result<
 }
 
 /// Returns `None` as soon as the file is too large, which ends its download.
-async fn write_blocks(visit: &Visit<'_>, most_bytes: u64, mut blocks: mpsc::Receiver<Vec<u8>>) -> Result<Option<Draft>, RoundError> {
+async fn write_blocks(
+    visit: &Visit<'_>,
+    most_bytes: u64,
+    mut blocks: mpsc::Receiver<Vec<u8>>,
+) -> Result<Option<Draft>, RoundError> {
     let mut draft = visit.spool.create(u64::MAX)?;
     while let Some(block) = blocks.recv().await {
         draft.write(&block).await?;

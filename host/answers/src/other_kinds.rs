@@ -39,8 +39,14 @@ pub(crate) async fn why_it_matters(
     Ok(None)
 }
 
-async fn search(visit: &Visit<'_>, report: AnswerReport, secret: &RowSecret, is_among_answers: bool) -> Result<Option<String>, RoundError> {
-    let (content, it) = (report.content, report.name.map_or_else(|| "it".to_owned(), |name| format!("its file {name:?}")));
+async fn search(
+    visit: &Visit<'_>,
+    report: AnswerReport,
+    secret: &RowSecret,
+    is_among_answers: bool,
+) -> Result<Option<String>, RoundError> {
+    let (content, it) =
+        (report.content, report.name.map_or_else(|| "it".to_owned(), |name| format!("its file {name:?}")));
     if is_among_answers && visit.served.destination.answer_rules().len() > 1 {
         return Ok(Some(format!(
             "{it} may be for another reader than the rest, and one reader reads a whole archive; ask the partner for an archive for each kind"

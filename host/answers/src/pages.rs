@@ -11,16 +11,24 @@ use crate::visit::Visit;
 const BLOCK_BYTES: usize = 1 << 20;
 
 /// A file from a folder has no pages, and is read as it is.
-pub(crate) async fn read(visit: &Visit<'_>, answer: &UnreadAnswer, file: SpoolFile, findings: Sender<Vec<Finding>>) -> Result<AnswerReading, AnswerError> {
+pub(crate) async fn read(
+    visit: &Visit<'_>,
+    answer: &UnreadAnswer,
+    file: SpoolFile,
+    findings: Sender<Vec<Finding>>,
+) -> Result<AnswerReading, AnswerError> {
     let served = visit.served;
-    let read = |file, findings| served.bundle.read_answer(visit.reader, &served.destination, &answer.name, file, visit.spool, findings);
+    let read = |file, findings| {
+        served.bundle.read_answer(visit.reader, &served.destination, &answer.name, file, visit.spool, findings)
+    };
     let (mut offset, mut first_counts, mut last) = (0, Vec::new(), None);
     for (length, number) in answer.page_bytes.iter().zip(1..) {
         let end = offset + length.unsigned_abs();
         let page = cut(visit, &file, offset, end).await.map_err(|error| AnswerError::Host(error.to_string()))?;
         offset = end;
         let (sender, receiver) = mpsc::channel(2);
-        let (reading, ()) = tokio::join!(read(page, sender), pass_on(receiver, &findings, &mut first_counts, number == 1));
+        let (reading, ()) =
+            tokio::join!(read(page, sender), pass_on(receiver, &findings, &mut first_counts, number == 1));
         let why = match reading {
             Ok(reading) if reading.is_answer && (answer.page_bytes.len() == 1 || reading.other_kinds.is_empty()) => {
                 last = Some(reading);
@@ -30,7 +38,11 @@ pub(crate) async fn read(visit: &Visit<'_>, answer: &UnreadAnswer, file: SpoolFi
             Err(AnswerError::Unreadable(why)) => why,
             Err(error) => return Err(error),
         };
-        return Err(AnswerError::Unreadable(if answer.page_bytes.len() > 1 { format!("page {number}: {why}") } else { why }));
+        return Err(AnswerError::Unreadable(if answer.page_bytes.len() > 1 {
+            format!("page {number}: {why}")
+        } else {
+            why
+        }));
     }
     match last {
         Some(reading) => Ok(reading),
@@ -39,7 +51,12 @@ pub(crate) async fn read(visit: &Visit<'_>, answer: &UnreadAnswer, file: SpoolFi
 }
 
 /// The counts of a whole import stand on each of its pages, and must not be added up.
-async fn pass_on(mut from: mpsc::Receiver<Vec<Finding>>, to: &Sender<Vec<Finding>>, first_counts: &mut Vec<Finding>, is_first: bool) {
+async fn pass_on(
+    mut from: mpsc::Receiver<Vec<Finding>>,
+    to: &Sender<Vec<Finding>>,
+    first_counts: &mut Vec<Finding>,
+    is_first: bool,
+) {
     while let Some(mut findings) = from.recv().await {
         if is_first {
             first_counts.extend(findings.iter().filter(|one| matches!(one.subject, Subject::Count(_))).cloned());

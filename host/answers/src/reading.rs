@@ -11,8 +11,8 @@ use waybill_store::rows::records;
 use waybill_uploads::UploadError;
 
 use crate::error::RoundError;
-use crate::{other_kinds, pages};
 use crate::visit::Visit;
+use crate::{other_kinds, pages};
 
 /// How many findings one statement records.
 const CHUNK_FINDINGS: usize = 2048;
@@ -89,8 +89,8 @@ async fn try_readers(
     answer: &UnreadAnswer,
     file: &SpoolFile,
 ) -> Result<Option<ReadingEnd>, RoundError> {
-    let (mut choice, mut last) = (ReaderChoice::default(), None);
-    for visit in readers {
+    let (mut choice, mut last) = (ReaderChoice::among(readers.len()), None);
+    while let Some(visit) = choice.next_reader().and_then(|next| readers.get(next)) {
         if last.is_some() {
             let Some(next) = reading::begin(visit.pool, answer.id, visit.rules).await? else { return Ok(None) };
             *reading = next;
@@ -124,10 +124,8 @@ async fn read_file(
     let named = pattern.quote_in(&answer.name).zip(pattern.quotes());
     let mut recorder = Recorder { visit, reading, secret: row_secret(visit).await?, named, next_number: 0 };
     let (sender, receiver) = mpsc::channel(2);
-    let (read, recorded) = tokio::join!(
-        Box::pin(pages::read(visit, answer, file.clone(), sender)),
-        recorder.record_all(receiver)
-    );
+    let (read, recorded) =
+        tokio::join!(Box::pin(pages::read(visit, answer, file.clone(), sender)), recorder.record_all(receiver));
     recorded?;
     let has_findings = recorder.next_number > 0;
     match read {
@@ -139,7 +137,10 @@ async fn read_file(
                 return Ok((ReadingEnd::Unreadable { why }, true));
             }
             // Where only refusals or returns are expected, an answer that is about no delivery is normal.
-            if is_answer && !has_findings && (named.is_some() || !(visit.rules.accepts_by_silence || visit.rules.reads_returns)) {
+            if is_answer
+                && !has_findings
+                && (named.is_some() || !(visit.rules.accepts_by_silence || visit.rules.reads_returns))
+            {
                 recorder.record(vec![without_statements(visit)]).await?;
             }
             Ok((ReadingEnd::Read { is_answer, reader_digest, signed_by, was_encrypted }, has_findings))

@@ -20,21 +20,23 @@ pub(crate) struct RoundSession {
 
 impl RoundSession {
     pub async fn open(visit: &Visit<'_>, sessions: &SessionCache) -> Result<Self, RoundError> {
-    let (destination, account) = (visit.round.destination, visit.served.destination.account());
-    let slot = SessionSlot::wait(visit.pool, destination, SESSION_WITHIN).await?.ok_or(RoundError::NoFreeSession)?;
-    let login = store::RefusedLogin { destination, attempt: None, began: Instant::now(), idle: sessions.idle_time() };
-    let session = match sessions.checkout(destination, &account).await {
-        Ok(session) => session,
-        Err(error) => {
-            let is_crowded = matches!(error, ConnectError::Credential { .. })
-                && store::blame_other_session(visit.pool, &login).await?;
-            // Further logins could get the account locked.
-            if error.needs_attention() && !is_crowded {
-                store::mark_attention(visit.pool, destination, &error.to_string()).await?;
+        let (destination, account) = (visit.round.destination, visit.served.destination.account());
+        let slot =
+            SessionSlot::wait(visit.pool, destination, SESSION_WITHIN).await?.ok_or(RoundError::NoFreeSession)?;
+        let login =
+            store::RefusedLogin { destination, attempt: None, began: Instant::now(), idle: sessions.idle_time() };
+        let session = match sessions.checkout(destination, &account).await {
+            Ok(session) => session,
+            Err(error) => {
+                let is_crowded = matches!(error, ConnectError::Credential { .. })
+                    && store::blame_other_session(visit.pool, &login).await?;
+                // Further logins could get the account locked.
+                if error.needs_attention() && !is_crowded {
+                    store::mark_attention(visit.pool, destination, &error.to_string()).await?;
+                }
+                return Err(error.into());
             }
-            return Err(error.into());
-        }
-    };
+        };
         Ok(Self { session, slot })
     }
 

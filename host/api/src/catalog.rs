@@ -4,9 +4,9 @@ use waybill_operations::OperationError;
 
 use crate::operation::{Endpoint, Result};
 use crate::requests::{
-    access, added_answers, answers, audit, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads,
-    kept_files, notifications, outbox, overview, owed, owed_rows, partners, periods, recovery, replacements, resends,
-    rows, schedules, serial, statements,
+    access, added_answers, answers, audit, bulk, database, decisions, destinations, holds, installation, job_changes,
+    job_reads, kept_files, notifications, outbox, overview, owed, owed_rows, partners, periods, recovery, replacements,
+    resends, rows, schedules, serial, statements,
 };
 use crate::route::Limiting::{ByFilter, BySubject, NotNeeded};
 

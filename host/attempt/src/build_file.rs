@@ -76,13 +76,13 @@ async fn build(
     record
         .finish_rows(built.files.iter().filter_map(|one| one.rows).reduce(u64::saturating_add).filter(|_| !merges_rows))
         .await?;
-    for one in &built.files {
+    for one in built.files.iter().filter(|one| one.piece.is_none()) {
         tracing::info!(job = %job.id, attempt = %job.attempt, rows = one.rows.unwrap_or(0), bytes = one.file.bytes(), "file built");
     }
     Ok(built)
 }
 
-/// Only a single file comes out of this. The record returns a set to the queue, from where its files leave one by one.
+/// Only a single file comes out of this. The record returns a set or a run to the queue, from where its files leave one by one.
 async fn admit_and_keep(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
@@ -95,9 +95,12 @@ async fn admit_and_keep(
     };
     let overwrites = context.bundle.manifest.contract.overwrites_last.is_some()
         || context.job.replacement.as_ref().is_some_and(|one| one.overwrite_agreed);
-    record.admit(size, built.member_sizes.clone(), overwrites).await?;
+    let is_run = context.bundle.manifest.pieces().is_some();
+    if !is_run {
+        record.admit(size, built.member_sizes.clone(), overwrites).await?;
+    }
     unless_stopped(context, record.note_references(&built)).await?;
-    if may_keep || built.files.iter().any(|one| one.member.is_some()) {
+    if may_keep || is_run || built.files.iter().any(|one| one.member.is_some()) {
         // A name that cannot be used fails the job now, before a person approves it or the first file of a set leaves.
         for one in &mut built.files {
             let name = file_names::final_name(context, record, one.name.take()).await?;

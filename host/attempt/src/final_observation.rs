@@ -50,7 +50,11 @@ pub(super) async fn observe(
         let findings = AcknowledgmentFindings::after(there_before);
         return FinalObservation { same_session: true, final_name: None, temporary: None, findings };
     }
-    let fresh = if session.is_usable() { None } else { Some(reconnect(context).await.map(|fresh| fresh.with_fields(session.fields().clone()))) };
+    let fresh = if session.is_usable() {
+        None
+    } else {
+        Some(reconnect(context).await.map(|fresh| fresh.with_fields(session.fields().clone())))
+    };
     let same_session = fresh.is_none();
     let session = match &fresh {
         None => session,

@@ -134,7 +134,9 @@ async fn acceptance_of(
         let ids = record.reply_ids(earlier.job.id).await.map_err(|error| error.why)?;
         match session.clone().with_fields(ids).observe(&expected.name, 0).await.found {
             // An import whose rows were all refused is still there, but the partner has none of them.
-            Found::Present(_) if answer.as_ref().is_none_or(Acknowledged::proves_arrival) => return Ok(Acceptance::Tied),
+            Found::Present(_) if answer.as_ref().is_none_or(Acknowledged::proves_arrival) => {
+                return Ok(Acceptance::Tied);
+            }
             Found::Unknown { why } => return Err(why),
             Found::Present(_) | Found::Absent | Found::NotVisible { .. } => {}
         }

@@ -49,7 +49,10 @@ impl JobValues {
             key: key.to_owned(),
             tenant: uuid::Uuid::nil(),
             serial: Some(1),
-            times_and_parameters: name_values::of_job(at, &Zone::default(), &scope, None),
+            times_and_parameters: PlaceholderValues {
+                day_serial: Some(1),
+                ..name_values::of_job(at, &Zone::default(), &scope, None)
+            },
         }
     }
 }
@@ -84,7 +87,10 @@ impl TextTemplate {
 
     /// True if two deliveries can get different texts.
     pub(crate) fn depends_on_the_delivery(&self) -> bool {
-        self.has("key") || self.has("serial") || self.pieces.iter().any(|piece| matches!(piece, Piece::OfJob(_)))
+        self.has("key")
+            || self.has("value")
+            || self.has("serial")
+            || self.pieces.iter().any(|piece| matches!(piece, Piece::OfJob(_)))
     }
 
     /// The text as a name pattern, with `*` for each placeholder other than `{key}`.
@@ -104,7 +110,9 @@ impl TextTemplate {
 
     /// The text for a job with this key, which stands for all jobs in the checks of a manifest.
     pub(crate) fn sample(&self, key: &str, own: &[(&str, String)]) -> Result<String, String> {
-        self.fill(&JobValues::sample(key, self), own)
+        // Each piece has another value, as each part has another number.
+        let value = own.iter().find(|(name, _)| *name == "part").map(|(_, part)| ("value", part.clone()));
+        self.fill(&JobValues::sample(key, self), &[own, value.as_slice()].concat())
     }
 
     /// Fails if a number is longer than its placeholder allows, or the job lacks a value or has one that cannot be used.

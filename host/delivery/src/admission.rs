@@ -2,6 +2,7 @@
 
 use uuid::Uuid;
 use waybill_plugin::ServedDestination;
+use waybill_rules::pieces::RunStep;
 use waybill_rules::policy::{self, Decision, FileTerms, PolicyInput, Rejection};
 use waybill_store::{self as store, PolicyFacts, Pool, StoreError};
 
@@ -13,6 +14,13 @@ pub(super) async fn decide(
     facts: &PolicyInput<'_>,
     served: Option<&ServedDestination>,
 ) -> Result<Decision, StoreError> {
+    // A run that is complete needs no attempt. Its wake-up comes back at once, and is then settled.
+    if let Some(pieces) = read.conditions.awaited_pieces().filter(|pieces| pieces.next == Some(RunStep::Complete))
+        && store::pieces::complete_run(pool, job).await?
+    {
+        tracing::info!(%job, from = "Queued", to = "Completed", pieces = pieces.delivered, "all pieces are delivered");
+        return Ok(Decision::Later { after: std::time::Duration::ZERO, code: "pieces", sentence: pieces.progress() });
+    }
     let decision = policy::decide(facts, &read.conditions);
     // As in policy, a job is not judged before its start time, because it can still be edited.
     if matches!(decision, Decision::Reject(_)) || !read.starts_in.is_zero() {

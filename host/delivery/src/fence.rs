@@ -35,8 +35,10 @@ impl Fence for JobRecord {
             }
             let was_interrupted =
                 |write: &Write<()>| matches!(write, Write::Refused(found) if self.obstacle(found).is_none());
-            let why = match retry_while_unavailable(self.lease_length, was_interrupted, || self.commit_fence(form, &kept))
-                .await
+            let why = match retry_while_unavailable(self.lease_length, was_interrupted, || {
+                self.commit_fence(form, &kept)
+            })
+            .await
             {
                 Ok(Write::Written(())) => {
                     tracing::info!(job = %self.job, attempt = %self.attempt, destination = %self.destination, key = self.key, ?form, "publish intended");

@@ -28,6 +28,9 @@ pub(crate) async fn choose_host(
     facts: &PolicyFacts,
     served: Option<&ServedDestination>,
 ) -> Result<HostChoice, StoreError> {
+    if facts.conditions.awaited_pieces().is_some() {
+        return Ok(HostChoice::Here(None));
+    }
     let version = served.map(|one| one.destination.version());
     let is_misdirected = version.is_some_and(|own| facts.conditions.keyed.misdirected_versions.contains(&own.digest));
     if is_misdirected && facts.conditions.too_late().is_none() {

@@ -19,7 +19,9 @@ use time::OffsetDateTime;
 
 pub use crate::archive::{Archive, ArchiveEntry, is_zip};
 pub use crate::keys::KeyError;
-pub use crate::opening::{DecryptionKeys, OpenError, Opened, Opener, SenderKeys, UsableKeys, is_openpgp, require_single_message};
+pub use crate::opening::{
+    DecryptionKeys, OpenError, Opened, Opener, SenderKeys, UsableKeys, is_openpgp, require_single_message,
+};
 pub use crate::recipient::{Recipient, check_readable, recipients};
 pub use crate::signer::Signer;
 pub use crate::unpacking::{PackedFile, gunzip, is_utf16, unzip, utf16_to_utf8};

@@ -6,7 +6,8 @@
 use std::io::{self, BufRead, Read as _, Write};
 
 use pgp::composed::{
-    CleartextSignedMessage, DecryptionOptions, Edata, Esk, Message, SignedPublicKey, SignedSecretKey, TheRing, VerificationResult,
+    CleartextSignedMessage, DecryptionOptions, Edata, Esk, Message, SignedPublicKey, SignedSecretKey, TheRing,
+    VerificationResult,
 };
 use pgp::crypto::hash::HashAlgorithm;
 use pgp::packet::{Decompressor, PublicKey, PublicSubkey, Signature, SignatureType};
@@ -293,7 +294,9 @@ pub fn require_single_message(mut file: impl BufRead) -> Result<(), OpenError> {
     } else {
         true
     };
-    is_single.then_some(()).ok_or_else(|| OpenError::new("it has several OpenPGP messages in a row; ask the partner for a file for each"))
+    is_single
+        .then_some(())
+        .ok_or_else(|| OpenError::new("it has several OpenPGP messages in a row; ask the partner for a file for each"))
 }
 
 fn text_of(start: &[u8]) -> &[u8] {
@@ -315,7 +318,9 @@ fn check_encryption(message: &Message<'_>) -> Result<(), OpenError> {
         Message::Encrypted { edata: Edata::SymEncryptedData { .. }, .. } => Err(OpenError::new(
             "it is encrypted without integrity protection, so a change on the way could go unseen; ask the partner to turn on the modification detection code (MDC), which in GnuPG means leaving out --rfc2440 and --disable-mdc. If you trust this copy, decrypt it with `gpg --ignore-mdc-error`, and use `waybill answer add`",
         )),
-        Message::Encrypted { esk, .. } if !esk.is_empty() && esk.iter().all(|key| matches!(key, Esk::SymKeyEncryptedSessionKey(_))) => {
+        Message::Encrypted { esk, .. }
+            if !esk.is_empty() && esk.iter().all(|key| matches!(key, Esk::SymKeyEncryptedSessionKey(_))) =>
+        {
             Err(OpenError::new("it is encrypted with a password; ask the partner to encrypt to our public key"))
         }
         _ => Ok(()),

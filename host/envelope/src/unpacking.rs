@@ -42,7 +42,8 @@ pub fn unzip<E: From<OpenError>>(
 
 /// The indexes of the entries that count.
 fn files_in(file: impl Read + Seek) -> Result<Vec<usize>, OpenError> {
-    let refused = |with: &str, wish: &str| Err(OpenError(format!("it is a ZIP archive with {with}; ask the partner {wish}")));
+    let refused =
+        |with: &str, wish: &str| Err(OpenError(format!("it is a ZIP archive with {with}; ask the partner {wish}")));
     let allowance = std::cell::Cell::new(MOST_DIRECTORY_BYTES);
     let mut archive = zip::ZipArchive::new(Rationed { file, allowance: &allowance }).map_err(damaged_zip)?;
     allowance.set(u64::MAX);

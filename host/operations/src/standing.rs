@@ -198,7 +198,8 @@ pub(crate) fn remarks(standing: &Standing) -> Vec<String> {
     let mut remarks = remarks_on_answers(standing);
     let has_rest = standing.refused_rows == 0 || standing.rows != Some(standing.refused_rows);
     let silence = standing.silence.filter(|one| (has_rest && one.state == SilenceState::Open) || !is_decided(standing));
-    remarks.extend(silence.map(|one| silence_in_words(one, if standing.refused_rows == 0 { "it" } else { "the rest" })));
+    remarks
+        .extend(silence.map(|one| silence_in_words(one, if standing.refused_rows == 0 { "it" } else { "the rest" })));
     remarks.extend(standing.answer_with_notices.map(|_| "A notice of theirs needs a person.".to_owned()));
     remarks
 }
@@ -243,7 +244,11 @@ fn remarks_on_answers(standing: &Standing) -> Vec<String> {
     }
     remarks.extend(standing.awaited_until.map(|until| {
         if is_decided(standing) {
-            format!("Another answer of theirs {} due by {}.", if standing.is_overdue { "was" } else { "is" }, at(until.0))
+            format!(
+                "Another answer of theirs {} due by {}.",
+                if standing.is_overdue { "was" } else { "is" },
+                at(until.0)
+            )
         } else if standing.is_overdue {
             format!("They had not decided on all of it by {}.", at(until.0))
         } else {

@@ -116,6 +116,7 @@ fn in_short(reason: &WaitReason, conditions: &Conditions, destination: &str) -> 
         | WaitReason::NotServed
         | WaitReason::Approval { .. }
         | WaitReason::OtherBundle
+        | WaitReason::Pieces { .. }
         | WaitReason::NameTaken { .. }
         | WaitReason::WindowClosed { .. }
         | WaitReason::AskedToWait { .. }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use time::OffsetDateTime;
 use waybill_rules::job::status::{FailureReason, Status};
+pub use waybill_rules::text::grouped;
 use waybill_rules::zone::Zone;
 use waybill_store::DestinationPause;
 
@@ -159,11 +160,6 @@ pub fn counted(count: impl Into<u64>, one: &str) -> String {
         1 => format!("1 {one}"),
         count => format!("{} {one}s", grouped(count)),
     }
-}
-
-/// Formats a number like `1,234,567`.
-pub fn grouped(number: u64) -> String {
-    if number < 1000 { number.to_string() } else { format!("{},{:03}", grouped(number / 1000), number % 1000) }
 }
 
 #[cfg(test)]

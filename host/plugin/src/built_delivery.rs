@@ -22,7 +22,7 @@ use crate::set::{SetOptions, build_set};
 /// What a job has built.
 #[derive(Debug, Clone)]
 pub struct BuiltDelivery {
-    /// The files in the order in which they leave. There is at least one.
+    /// The files in the order in which they leave. Only a run of pieces can have none.
     pub files: Vec<OutgoingFile>,
     /// It is empty unless the job has built a set, which may be in one archive.
     pub member_sizes: MemberSizes,

@@ -20,6 +20,7 @@ use crate::destination::Destination;
 use crate::destination::job_inputs::FileAsQuery;
 use crate::destination::open_query::OpenQuery;
 use crate::destination::sealing::{Origin, content_bytes, seal, uses_openpgp};
+use crate::row_labels::Reference;
 use crate::sandbox::bindings::types;
 use crate::sandbox::call;
 use crate::sandbox::call::{Bounds, run};
@@ -55,7 +56,7 @@ pub(crate) struct Prepared {
     pub destination: Option<Arc<dyn DestinationWorld>>,
     /// The builders that members use, by their files.
     pub member_builders: BTreeMap<String, MemberBuilder>,
-    pub reader: Option<LoadedReader>,
+    pub readers: Vec<LoadedReader>,
 }
 
 pub(crate) struct LoadedReader {
@@ -63,9 +64,6 @@ pub(crate) struct LoadedReader {
     pub sha256: Sha256,
     pub meanings: Arc<Meanings>,
 }
-
-/// The word that a builder has reported for its file. It travels beside [`BuiltFile`], whose fields are released.
-pub(crate) type Reference = Option<String>;
 
 pub(crate) struct MemberBuilder {
     pub world: Arc<dyn BuilderWorld>,
@@ -223,10 +221,10 @@ impl Bundle {
             return Err(CallError::host("the bundle has members, so it builds a set and not a single file"));
         }
         if let Some(file) = destination.inputs.file.clone().filter(|_| destination.sends_unchanged()) {
-            return Ok((BuiltFile { file, rows: 0, handed: Arc::default() }, None));
+            return Ok((BuiltFile { file, rows: 0, handed: Arc::default() }, Reference::default()));
         }
         let Some(world) = self.prepared.builder.clone() else {
-            return Ok((supplied_file(destination, output).await?, None));
+            return Ok((supplied_file(destination, output).await?, Reference::default()));
         };
         let snapshot = destination.source.snapshot_with(output.spool());
         let mut source = snapshot.unwrap_or_else(|| Arc::clone(&destination.source));
@@ -262,7 +260,7 @@ impl Bundle {
         state.source_wait = builder.source_wait;
         state.input.clone_from(&destination.inputs.file);
         let bounds = Bounds { timeout: self.manifest.limits.build(), limit: "build_seconds", stop: Some(stop) };
-        let (state, rows) = run(self.store(state), bounds, |mut store| async move {
+        let (mut state, rows) = run(self.store(state), bounds, |mut store| async move {
             let outcome = async {
                 let file = store.data_mut().lend(crate::sandbox::resources::OutputFile)?;
                 world.build(&mut store, &plugin_job, file).await
@@ -274,7 +272,11 @@ impl Bundle {
             (store, outcome)
         })
         .await?;
-        let reference = state.output().and_then(|output| output.reference.clone());
+        let of_file = state.output().and_then(|output| output.reference.clone());
+        let mut reference = Reference { of_file, of_rows: Vec::new() };
+        if let Some(labels) = state.take_labels() {
+            reference.of_rows.push(labels.finish().await?);
+        }
         let Some((draft, handed)) = state.into_built() else {
             return Err(CallError::host("the built file no longer exists"));
         };
@@ -455,6 +457,8 @@ pub(crate) fn plugin_job(destination: &Destination, job: &ClaimedJob) -> Result<
     let extra = [
         ("local-time", Some(local)),
         ("serial", destination.inputs.serial.map(|serial| serial.to_string())),
+        ("day-serial", destination.inputs.serial.map(|_| destination.inputs.counts.day_serial.to_string())),
+        ("rows-before", destination.inputs.serial.map(|_| destination.inputs.counts.rows_before.to_string())),
         (
             "days-off",
             destination.version().calendar.as_ref().map(|one| one.days_off.days_off().collect::<Vec<_>>().join(" ")),

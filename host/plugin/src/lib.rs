@@ -18,10 +18,11 @@ mod outgoing_file;
 mod preview;
 mod registry;
 mod rehearsed;
+mod row_labels;
 mod sandbox;
 mod set;
 
-pub use answers::{AnswerError, AnswerKeys, AnswerReading};
+pub use answers::{AnswerError, AnswerKeys, AnswerReading, AnswerReport, OpenedAnswer};
 pub use built_delivery::{BuiltDelivery, Wanted, build_delivery};
 pub use bundle::{BuiltFile, Bundle};
 pub use destination::Destination;
@@ -38,6 +39,7 @@ pub use registry::examine::{
 pub use registry::loader::{PluginSettings, Plugins};
 pub use registry::scan::{BundleDigests, Scanner, declared_tenants};
 pub use registry::served::{Registry, ServedDestination};
+pub use row_labels::{LabelReport, RowLabels};
 pub use sandbox::call_error::{CallError, FailureKind, LimitKind};
 pub use sandbox::component::{InterfaceVersion, check_component};
 pub use sandbox::measure::{CallMeasurement, Meter, PluginRequest};

@@ -7,6 +7,7 @@ use waybill_spool::SpoolFile;
 
 use crate::destination::Destination;
 use crate::destination::sealing::content_bytes;
+use crate::row_labels::{Reference, RowLabels};
 use crate::sandbox::call_error::CallError;
 
 /// One built file.
@@ -18,6 +19,7 @@ pub struct OutgoingFile {
     pub member: Option<String>,
     /// The number of this part of a member that is split, from 1.
     pub part: Option<u32>,
+    pub piece: Option<Piece>,
     /// The bytes that leave.
     pub file: SpoolFile,
     /// The content before the host compressed, signed or encrypted it. A set holds many files at once, so there this is
@@ -30,14 +32,33 @@ pub struct OutgoingFile {
     pub rows: Option<u64>,
     /// For a file of a set: which rows of each query its builder got, counted from 0. Any other file has all rows.
     pub rows_read: Option<BTreeMap<String, Range<u64>>>,
-    pub(crate) reference: Option<String>,
+    pub(crate) reference: Reference,
+}
+
+/// What makes a file a delivery of its own.
+#[derive(Debug, Clone)]
+pub struct Piece {
+    pub key: String,
+    pub value: Option<String>,
+    /// How many rows its builder got, and how many fewer it has reported.
+    pub rows: u64,
+    pub dropped: u64,
 }
 
 impl OutgoingFile {
     /// The word in the file that the partner quotes in its answers, if its builder has reported one. The worker records
     /// it before the file is kept or authorized. An archive has that of its first member that has one.
     pub fn reference(&self) -> Option<&str> {
-        self.reference.as_deref()
+        self.reference.of_file.as_deref()
+    }
+
+    /// The labels that its builder has given to rows. An archive has those of each of its files.
+    pub fn row_labels(&self) -> Vec<RowLabels> {
+        let mut all = self.reference.of_rows.clone();
+        for labels in all.iter_mut().filter(|labels| labels.rows_read.is_none()) {
+            labels.rows_read.clone_from(&self.rows_read);
+        }
+        all
     }
 
     /// A file without a name, which was sealed as this destination says.
@@ -53,13 +74,14 @@ impl OutgoingFile {
             name: None,
             member: None,
             part: None,
+            piece: None,
             content_bytes: content_bytes(&content).await?,
             is_encrypted: destination.encrypts() || waybill_envelope::is_encrypted(&start),
             file,
             content,
             rows,
             rows_read: None,
-            reference: None,
+            reference: Reference::default(),
         })
     }
 }

@@ -98,7 +98,7 @@ impl Bundle {
             builder: none,
             member_builders: BTreeMap::new(),
             destination: none,
-            reader: None,
+            readers: Vec::new(),
             directory,
         };
         let texts = DestinationTexts::with_main(directory, &text).map_err(refused)?;

@@ -60,10 +60,10 @@ pub(super) async fn test(
 ) -> Result<Option<CaseReport>, RehearsalError> {
     let (began, readers) = (Instant::now(), bundle.manifest.answers());
     let bytes = std::fs::read(&sample.path).map_err(|error| failed(&sample.path, error))?;
-    let (mut choice, mut last) = (ReaderChoice::default(), None);
     let tried = readers_to_try(readers.iter().map(|one| &one.name), |name| name.matches(&sample.name_under(name)));
-    for reader in tried {
-        let Some(terms) = readers.get(reader) else { continue };
+    let (mut choice, mut last) = (ReaderChoice::among(tried.len()), None);
+    while let Some(&reader) = choice.next_reader().and_then(|next| tried.get(next)) {
+        let Some(terms) = readers.get(reader) else { break };
         let (runner, mut calls) = (SampleRunner { bundle, reader, terms, spool, deliveries }, Vec::new());
         let whole = runner.read(&sample.name_under(&terms.name), &bytes, &mut calls).await?;
         let is_taken = match &whole {
@@ -209,7 +209,9 @@ impl SampleRunner<'_> {
 
     /// True if these findings accept the rows that they do not name, and lack a refusal of the whole file.
     fn hides_a_refusal(&self, found: &[Finding], whole: &Read) -> bool {
-        let refusals = |all: &[Finding]| all.iter().filter(|one| one.result == AnswerResult::Refused && one.subject != Subject::Count(0)).count();
+        let refusals = |all: &[Finding]| {
+            all.iter().filter(|one| one.result == AnswerResult::Refused && one.subject != Subject::Count(0)).count()
+        };
         let accepts_the_rest = match found.iter().find(|one| one.subject == Subject::File).map(|one| one.result) {
             Some(AnswerResult::Accepted) => true,
             Some(AnswerResult::PartlyAccepted) => refusals(found) > 0,
@@ -243,8 +245,10 @@ impl SampleRunner<'_> {
             }
             found
         };
-        let (read, found) =
-            tokio::join!(self.bundle.read_answer(self.reader, &destination, name, file, self.spool, sender), collecting);
+        let (read, found) = tokio::join!(
+            self.bundle.read_answer(self.reader, &destination, name, file, self.spool, sender),
+            collecting
+        );
         calls.extend(meter.calls());
         let crash = meter
             .calls()

@@ -49,7 +49,7 @@ pub(super) async fn check(
         match name(runner, destination).await {
             Ok(name) => {
                 checks.push(named(case, &name));
-                files.extend(single.map(|(file, rows)| KeptBytes { name, file, rows, reference: None }));
+                files.extend(single.map(|(file, rows)| KeptBytes { name, key: None, file, rows, reference: None }));
             }
             Err(why) => checks.push(Check::bad("final name", why)),
         }

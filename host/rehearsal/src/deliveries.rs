@@ -93,7 +93,7 @@ async fn deliver(
     // A host sends the next file of a set once it has recorded this one as delivered.
     let is_completed = matches!(run.concluded, Outcome::By(Conclusion::Completed(_)))
         || run.later.as_ref().is_some_and(|later| matches!(later.conclusion, Conclusion::Completed(_)));
-    if let Some(next) = next.filter(|_| is_completed) {
+    if let Some(next) = next.filter(|next| is_completed && next.key.is_none()) {
         let concluded = runner.send_kept(&server, next).await?.0;
         let has_followed = server.server.times_written(&next.name) > 0;
         if has_followed && !run.truth.whole {

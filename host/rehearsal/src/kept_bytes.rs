@@ -8,6 +8,8 @@ use waybill_spool::SpoolFile;
 #[derive(Debug, Clone)]
 pub(super) struct KeptBytes {
     pub name: String,
+    /// Only a piece has a key of its own.
+    pub key: Option<String>,
     pub file: SpoolFile,
     pub rows: Option<u64>,
     pub reference: Option<String>,
@@ -17,6 +19,7 @@ impl KeptBytes {
     pub fn of(built: &OutgoingFile) -> Self {
         Self {
             name: built.name.clone().unwrap_or_default(),
+            key: built.piece.as_ref().map(|piece| piece.key.clone()),
             file: built.file.clone(),
             rows: built.rows,
             reference: built.reference().map(ToOwned::to_owned),

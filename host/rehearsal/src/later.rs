@@ -40,6 +40,7 @@ pub(super) async fn look(
     expected: &FileFacts,
     session: &Session,
 ) -> LaterLook {
+    let session = &session.clone().with_fields(record.kept().fields);
     let looking = LookContext { work, record, expected, session };
     let mut looked = looking.once().await;
     let is_open = |looked: &LookResult| matches!(looked.conclude(looked.agreed()), Conclusion::Unknown(_));

@@ -182,14 +182,14 @@ async fn rehearse_bundle(directory: &Path, options: &Options) -> Result<Report, 
     for case in &loaded.cases {
         reports.push(rehearse_case(&loaded, case, &sessions, options).await?);
     }
-    if let Some(terms) = loaded.bundle.manifest.answers().filter(|_| !loaded.samples.is_empty()) {
+    if !loaded.bundle.manifest.answers().is_empty() && !loaded.samples.is_empty() {
         let mut deliveries = Vec::new();
         for case in &loaded.cases {
             deliveries.extend(ties::of_case(&loaded.runner(case.clone())?).await);
         }
-        let runner = answers::SampleRunner { bundle: &loaded.bundle, terms, spool: loaded.spool()?, deliveries };
+        let spool = loaded.spool()?;
         for sample in &loaded.samples {
-            reports.push(runner.test(sample, options.bless).await?);
+            reports.extend(answers::test(&loaded.bundle, &spool, &deliveries, sample, options.bless).await?);
         }
     }
     Ok(loaded.report(reports, began))

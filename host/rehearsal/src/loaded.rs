@@ -64,7 +64,7 @@ impl LoadedBundle {
             *settle = Some(Duration::ZERO);
         }
         // Without a reader, the folder is the author's own.
-        if cases.is_empty() && bundle.manifest.answers().is_none() {
+        if cases.is_empty() && bundle.manifest.answers().is_empty() {
             return Err(RehearsalError::NoCases { directory });
         }
         let bundle = Arc::new(bundle);

@@ -60,6 +60,8 @@ pub(super) struct RecordState {
     pub reference: Option<String>,
     pub intended: Option<(PublishForm, Instant)>,
     pub answered: bool,
+    /// What an API has replied.
+    pub fields: waybill_rules::api::ReplyFields,
     pub evidence: Vec<Evidence>,
     pub taken_over: bool,
     pub attention: Option<String>,
@@ -162,6 +164,11 @@ impl Journal for MemoryRecord {
             kept.evidence.push(evidence);
             kept.answered = answered;
         })
+    }
+
+    fn keep_fields<'a>(&'a self, kept: &'a waybill_rules::api::KeptFields) -> BoxFuture<'a, Result<(), String>> {
+        self.lock().fields.extend(kept.fields.clone());
+        Box::pin(async { Ok(()) })
     }
 
     fn saw(&self, _: Receipt) -> BoxFuture<'_, ()> {

@@ -132,6 +132,12 @@ impl CaseRunner {
         self.members.get()?.iter().find(|file| file.name == name).cloned()
     }
 
+    /// A new attempt of the job that sends the file with this name.
+    pub fn job_sending(&self, name: &str) -> ClaimedJob {
+        let delivery_key = self.member(name).and_then(|file| file.key).unwrap_or_else(|| self.case.key.clone());
+        ClaimedJob { delivery_key, ..job(&self.case, Uuid::new_v4()) }
+    }
+
     pub async fn run(&self, fault: Fault, expected: &FileFacts) -> Result<(Run, UsedServer), RehearsalError> {
         let silences: &[Duration] = if fault == Fault::Odd(Oddity::NeverAnswers) { &SILENCES } else { &[] };
         self.run_within(fault, expected, silences).await
@@ -163,7 +169,7 @@ impl CaseRunner {
     ) -> Result<(Run, UsedServer), RehearsalError> {
         let began = Instant::now();
         let contract = &self.bundle.manifest.contract;
-        let job = job(&self.case, Uuid::new_v4());
+        let job = self.job_sending(&expected.name);
         let names = self.names(&expected.name, &job)?;
         let naming = Naming::of(fault, contract, &self.case);
         let proof = self.proof(naming, expected, &names).await?;
@@ -256,7 +262,7 @@ impl CaseRunner {
         used: &UsedServer,
         file: &KeptBytes,
     ) -> Result<(Outcome, Vec<CallMeasurement>), RehearsalError> {
-        let (server, job) = (&used.server, ClaimedJob { id: Uuid::new_v4(), ..job(&self.case, Uuid::new_v4()) });
+        let (server, job) = (&used.server, ClaimedJob { id: Uuid::new_v4(), ..self.job_sending(&file.name) });
         let names = self.names(&file.name, &job)?;
         self.make_directories(server, &names)?;
         server.clear_hooks();

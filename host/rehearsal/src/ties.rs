@@ -32,7 +32,7 @@ pub(super) async fn of_case(runner: &CaseRunner) -> Vec<Quotable> {
     let files = built.single.map_or(built.members, |single| vec![single]);
     let quotable = files.into_iter().map(|file| Quotable {
         case: case.name.clone(),
-        key: case.key.clone(),
+        key: file.piece.as_ref().map_or(&case.key, |piece| &piece.key).clone(),
         serial: case.inputs.serial,
         reference: file.reference().map(str::to_owned),
         name: file.name.unwrap_or_default(),

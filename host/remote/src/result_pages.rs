@@ -49,9 +49,15 @@ pub struct ResultPages<'a> {
 
 impl<'a> ResultPages<'a> {
     /// Asks the routes that lead to the result. `values` has the job's key, name and ids.
-    pub async fn open(session: &'a Session, terms: &'a ApiTerms, result: &str, mut values: ReplyFields) -> Result<Self, NoResult> {
+    pub async fn open(
+        session: &'a Session,
+        terms: &'a ApiTerms,
+        result: &str,
+        mut values: ReplyFields,
+    ) -> Result<Self, NoResult> {
         let mut way = terms.way_to(result);
-        let (_, route) = way.pop().ok_or_else(|| NoResult::Unusable(format!("{result:?} is not a route under [api.look]")))?;
+        let (_, route) =
+            way.pop().ok_or_else(|| NoResult::Unusable(format!("{result:?} is not a route under [api.look]")))?;
         for (_, earlier) in &way {
             let reply = ask(session, earlier, || compose(earlier, &values)).await?;
             let fields = FieldReader::new(&reply);
@@ -59,7 +65,17 @@ impl<'a> ResultPages<'a> {
             values.extend(fields.kept(terms, earlier).map_err(|what| unusable(earlier, &what))?);
         }
         let is_ready = way.iter().any(|(_, earlier)| earlier.field.is_some());
-        Ok(Self { session, route, values, is_ready, next: None, seen: HashSet::new(), items: 0, total: None, has_ended: false })
+        Ok(Self {
+            session,
+            route,
+            values,
+            is_ready,
+            next: None,
+            seen: HashSet::new(),
+            items: 0,
+            total: None,
+            has_ended: false,
+        })
     }
 
     pub async fn next_page(&mut self) -> Result<Option<Vec<u8>>, NoResult> {
@@ -137,8 +153,12 @@ impl<'a> ResultPages<'a> {
                 self.next = next;
                 self.next.is_none()
             }
-            None if self.has("offset") || self.has("page") => is_empty || self.total.is_some_and(|total| self.items >= total),
-            None if link.is_some() => return Err("links to a next page, which needs `next_page = \"header:Link\"`".to_owned()),
+            None if self.has("offset") || self.has("page") => {
+                is_empty || self.total.is_some_and(|total| self.items >= total)
+            }
+            None if link.is_some() => {
+                return Err("links to a next page, which needs `next_page = \"header:Link\"`".to_owned());
+            }
             None => true,
         };
         match self.total.filter(|total| self.has_ended && *total != self.items) {
@@ -153,14 +173,19 @@ fn compose(route: &PartnerRoute, values: &ReplyFields) -> Result<Call, NoResult>
     if let Some(name) = route.placeholders().find(|name| !values.contains_key(*name)) {
         return Err(NoResult::Unusable(format!("the API's {{{name}}} for this job is not on record")));
     }
-    let call = Call::compose(route, &known, ApiRequest::default(), None).map_err(|error| NoResult::Unusable(error.to_string()))?;
+    let call = Call::compose(route, &known, ApiRequest::default(), None)
+        .map_err(|error| NoResult::Unusable(error.to_string()))?;
     let mut places = [&route.field, &route.next_page, &route.items].into_iter().flatten().chain(route.keep.values());
     let is_parsed = places.any(|place| header_of(place).is_none());
     Ok(Call { most_reply_bytes: if is_parsed { MAX_PARSED_BYTES } else { MAX_PAGE_BYTES }, ..call })
 }
 
 /// It waits where the server asks for that, because a result that began anew each time might never reach its last page.
-async fn ask(session: &Session, route: &PartnerRoute, call: impl Fn() -> Result<Call, NoResult>) -> Result<ApiReply, NoResult> {
+async fn ask(
+    session: &Session,
+    route: &PartnerRoute,
+    call: impl Fn() -> Result<Call, NoResult>,
+) -> Result<ApiReply, NoResult> {
     let interrupted = |why: String| NoResult::Interrupted(format!("{}: {why}", route.request));
     let (wait, mut waits) = (session.transport.asked_wait(), 0);
     loop {
@@ -196,7 +221,10 @@ fn require_ready(route: &PartnerRoute, reply: &ApiReply, fields: &FieldReader<'_
     match fields.text(field).map_err(interrupted)? {
         Some(value) if route.ready_values.contains(&value) => Ok(()),
         Some(value) if route.waiting_values.contains(&value) => Err(NoResult::NotReady),
-        Some(value) => Err(unusable(route, &format!("has {field} {:?}, which is in neither `ready_values` nor `waiting_values`", excerpt(&value)))),
+        Some(value) => Err(unusable(
+            route,
+            &format!("has {field} {:?}, which is in neither `ready_values` nor `waiting_values`", excerpt(&value)),
+        )),
         None => Err(interrupted(format!("has no {field:?}"))),
     }
 }
@@ -209,7 +237,8 @@ fn unusable(route: &PartnerRoute, what: &str) -> NoResult {
 fn next_link(header: &str) -> Option<String> {
     let is_next = |parameter: &str| {
         parameter.split_once('=').is_some_and(|(name, value)| {
-            name.trim().eq_ignore_ascii_case("rel") && value.split(['"', ' ', ',']).any(|word| word.eq_ignore_ascii_case("next"))
+            name.trim().eq_ignore_ascii_case("rel")
+                && value.split(['"', ' ', ',']).any(|word| word.eq_ignore_ascii_case("next"))
         })
     };
     let mut links = header.split('<').filter_map(|link| link.split_once('>'));

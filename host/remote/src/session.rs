@@ -43,7 +43,13 @@ impl Session {
     /// [`crate::LoginLimiter`].
     pub async fn open(account: &Account, limits: &SessionLimits) -> Result<Self, ConnectError> {
         let transport = account.connector.open(limits).await?;
-        Ok(Self { transport, opened: Some((account.clone(), Instant::now())), key: None, fields: Arc::default(), given_back: None })
+        Ok(Self {
+            transport,
+            opened: Some((account.clone(), Instant::now())),
+            key: None,
+            fields: Arc::default(),
+            given_back: None,
+        })
     }
 
     /// Calls [`Self::open`] for an endpoint without further options.

@@ -240,16 +240,18 @@ impl Inner {
     async fn commit_fence(&self, grant: Grant) -> Result<(), RemoteError> {
         match grant {
             Grant::Go => Ok(()),
-            Grant::CommitFenceFirst => match self.parts.fence.intend_with(self.parts.permit.form, self.kept_fields()).await {
-                Ok(()) => {
-                    self.gate().fenced();
-                    Ok(())
+            Grant::CommitFenceFirst => {
+                match self.parts.fence.intend_with(self.parts.permit.form, self.kept_fields()).await {
+                    Ok(()) => {
+                        self.gate().fenced();
+                        Ok(())
+                    }
+                    Err(refused) => {
+                        self.gate().lost();
+                        Err(RemoteError::NotSent { why: format!("the attempt was not cleared to publish: {refused}") })
+                    }
                 }
-                Err(refused) => {
-                    self.gate().lost();
-                    Err(RemoteError::NotSent { why: format!("the attempt was not cleared to publish: {refused}") })
-                }
-            },
+            }
         }
     }
 

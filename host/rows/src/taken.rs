@@ -149,8 +149,9 @@ impl TakenRows {
                     });
                     let Some((secret, position_of)) = &*query else { continue };
                     for (row, label) in report.labels() {
-                        let position =
-                            row.and_then(position_of).ok_or_else(|| RowsError::LabelWithoutRow { query: name.clone() })?;
+                        let position = row
+                            .and_then(position_of)
+                            .ok_or_else(|| RowsError::LabelWithoutRow { query: name.clone() })?;
                         new.batches.push(begun.batch);
                         new.positions.push(position.cast_signed());
                         new.labels.push(label.digest(secret));

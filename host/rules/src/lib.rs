@@ -13,6 +13,7 @@ pub mod file_set;
 pub mod job;
 pub mod keeping;
 pub mod name_values;
+pub mod pieces;
 // A new bundle gets a copy of the plugins' library, which therefore cannot depend on a crate of the host.
 #[path = "../../../plugins/sdk/src/placeholders/mod.rs"]
 pub mod placeholders;

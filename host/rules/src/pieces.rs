@@ -74,7 +74,8 @@ impl Pieces {
             (self.unknown, "with an unknown outcome"),
             (self.unsent, "given up or not sent"),
         ];
-        let others = others.iter().filter(|(count, _)| *count > 0).map(|(count, how)| format!("{} {how}", grouped(*count)));
+        let others =
+            others.iter().filter(|(count, _)| *count > 0).map(|(count, how)| format!("{} {how}", grouped(*count)));
         format!("Pieces: {}.", std::iter::once(self.in_short()).chain(others).collect::<Vec<_>>().join(", "))
     }
 }

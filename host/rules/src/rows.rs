@@ -43,6 +43,9 @@ pub struct KeyedQuery {
     /// True under `bad_rows = "hold"`: a file leaves without the rows on which its builder fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub holds_bad_rows: bool,
+    /// Its rows leave in pieces, each of which is a delivery of its own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_pieces: bool,
     /// The column whose values are summed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub amount: Option<String>,
@@ -104,6 +107,10 @@ pub struct RowConditions {
 }
 
 impl RowConditions {
+    pub fn are_in_pieces(&self) -> bool {
+        self.queries.values().any(|query| query.in_pieces)
+    }
+
     /// True if a host with these keys and queries may build. With other columns, every row would look changed.
     pub fn are_met_by(&self, own: &RowRules, query_digest: &str) -> bool {
         let compares_values = self.queries.values().any(|query| query.send == SendRule::Changes);

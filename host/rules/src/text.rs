@@ -87,3 +87,8 @@ pub fn look_alike(character: char) -> Option<String> {
     };
     Some(format!("{name} (U+{:04X}): {fix}", u32::from(character)))
 }
+
+/// Formats a number like `1,234,567`.
+pub fn grouped(number: u64) -> String {
+    if number < 1000 { number.to_string() } else { format!("{},{:03}", grouped(number / 1000), number % 1000) }
+}

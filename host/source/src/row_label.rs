@@ -9,7 +9,10 @@ pub enum RowLabel<'a> {
     Word(&'a str),
     Line(u64),
     /// A place in a list. The same place in a list of another length is another label.
-    Position { row: u64, of: u64 },
+    Position {
+        row: u64,
+        of: u64,
+    },
 }
 
 impl RowLabel<'_> {

@@ -69,7 +69,8 @@ pub(super) struct AddAnswer {
 
 impl AddAnswer {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let Self { destination, file, wait, job, result, refused, key_file, their_reason, answer, reason, tenant, by } = self;
+        let Self { destination, file, wait, job, result, refused, key_file, their_reason, answer, reason, tenant, by } =
+            self;
         let (session, reason) = (backend.open(Role::Corrector, &tenant, Some(&by)).await?, Words(reason));
         let Some((destination, path)) = destination.zip(file) else {
             let (job, key_file) = (job.unwrap_or_default(), key_file.as_deref().map(read_keys).transpose()?);

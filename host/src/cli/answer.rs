@@ -4,7 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::json;
-use waybill_api::requests::answers::{DismissAnswer, DownloadAnswer, FetchAnswers, ListAnswers, ListNotices, ShowAnswer, TieAnswer};
+use waybill_api::requests::answers::{
+    DismissAnswer, DownloadAnswer, FetchAnswers, ListAnswers, ListNotices, ShowAnswer, TieAnswer,
+};
 use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::fields::{Limit, Words};
 use waybill_operations::answers::{AnswerDetails, part_in_words, result_of_part, state_in_words};
@@ -205,9 +207,11 @@ async fn show(
     by: &By,
     output: Output,
 ) -> anyhow::Result<Ended> {
-    let mut shown = ShownAnswer { details: backend.ask(&tenant, None, ShowAnswer { answer }).await?, notice_list: None };
+    let mut shown =
+        ShownAnswer { details: backend.ask(&tenant, None, ShowAnswer { answer }).await?, notice_list: None };
     if shown.details.answer.notices.is_some() {
-        let request = ListNotices { answer: shown.details.answer.answer.to_string(), part: None, limit: Limit(500), cursor };
+        let request =
+            ListNotices { answer: shown.details.answer.answer.to_string(), part: None, limit: Limit(500), cursor };
         shown.notice_list = Some(NoticeList::read(backend, &tenant, by, request).await?);
     }
     output.answer(&shown, || in_words(&shown.details, shown.notice_list.as_ref(), tenant.typed.as_deref()))?;
@@ -262,7 +266,11 @@ fn listed(answers: &[FetchedAnswer], next: Option<&str>, needs_person: bool) -> 
     answers.iter().map(entry).chain(more).collect::<Vec<_>>().join("\n")
 }
 
-fn in_words(AnswerDetails { answer, sentence, parts }: &AnswerDetails, notices: Option<&NoticeList>, tenant: Option<&str>) -> String {
+fn in_words(
+    AnswerDetails { answer, sentence, parts }: &AnswerDetails,
+    notices: Option<&NoticeList>,
+    tenant: Option<&str>,
+) -> String {
     let facts = [
         ("answer", Some(answer.answer.to_string())),
         ("name", Some(bounded(&answer.name, 400))),

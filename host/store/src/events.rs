@@ -44,6 +44,9 @@ pub struct EventData {
     /// The set's own job, if this job is a member that sends one of its files.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub member_of: Option<Uuid>,
+    /// The job of its run, if this job is a piece.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub piece_of: Option<Uuid>,
     /// The job whose file this one sends once more.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resends: Option<Uuid>,

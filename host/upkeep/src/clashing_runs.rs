@@ -13,6 +13,7 @@ const REPEATED: &str = "its times give several runs the same file name, so runs 
 pub fn naming_of<'a>(manifest: &'a Manifest, destination: &'a Destination) -> Option<Naming<'a>> {
     let mut settings = destination.settings.iter().map(|(key, value)| (key, value));
     let setting = match manifest.members().last() {
+        Some(member) if member.name.has("value") => return None,
         // The job of a set sends its last file.
         Some(member) if !asks_for_zip(settings.clone()) => member.name.as_str(),
         _ => settings.find(|(key, _)| *key == "name")?.1.as_str(),

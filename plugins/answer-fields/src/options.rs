@@ -150,8 +150,11 @@ pub fn items(value: &str) -> impl Iterator<Item = &str> {
 
 fn fields(settings: &Settings, names: &[&'static str]) -> Result<Vec<Field>, Failure> {
     let mut all = Vec::new();
-    for &setting in names {
-        let value = settings.setting_or(setting, "");
+    let alternatives = names.iter().flat_map(|&setting| {
+        let values = settings.setting_or(setting, "").split(move |mark| mark == '|' && CONDITIONS.contains(&setting));
+        values.map(move |value| (setting, value))
+    });
+    for (setting, value) in alternatives {
         let comparison = value.split_once('=').filter(|_| CONDITIONS.contains(&setting));
         let (places, words) = comparison.unwrap_or((value, ""));
         let one_of: Vec<String> = items(words).map(str::to_lowercase).collect();

@@ -65,16 +65,14 @@ impl<'a> Values<'a> {
         self.of(setting).flat_map(|(_, value)| value.pieces.iter().cloned()).collect()
     }
 
-    /// Whether the condition holds, if it is set.
+    /// Whether one of the setting's conditions holds, if it is set.
     pub fn holds(self, setting: &str) -> Option<bool> {
-        let (field, value) = self.of(setting).next()?;
-        let words = value.pieces.iter().map(|piece| piece.word.text().to_lowercase());
-        let mut words = words.chain(value.is_null.then(|| "null".to_owned()));
-        Some(if field.one_of.is_empty() {
-            value.occurrences > 0
-        } else {
-            words.any(|word| field.one_of.contains(&word))
-        })
+        let each = self.of(setting).map(|(field, value)| {
+            let words = value.pieces.iter().map(|piece| piece.word.text().to_lowercase());
+            let mut words = words.chain(value.is_null.then(|| "null".to_owned()));
+            if field.one_of.is_empty() { value.occurrences > 0 } else { words.any(|word| field.one_of.contains(&word)) }
+        });
+        each.max()
     }
 
     fn of(self, setting: &str) -> impl Iterator<Item = (&'a Field, &'a Value)> {

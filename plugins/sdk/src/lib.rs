@@ -138,6 +138,8 @@ pub use bindings::builder::waybill::partner::entropy::random;
 #[cfg(feature = "builder")]
 pub use bindings::builder::waybill::partner::input;
 #[cfg(feature = "builder")]
+pub use bindings::builder::waybill::partner::output::Label;
+#[cfg(feature = "builder")]
 pub use bindings::builder::waybill::partner::source::{Batch, Column, Value};
 #[cfg(feature = "destination")]
 pub use bindings::destination::waybill::partner::evidence::{Acknowledgment, Listing, Observation, Receipt};
@@ -151,8 +153,6 @@ pub use bindings::shared::waybill::partner::types::{Failure, FileFacts, Job, Mom
 pub use builder::Builder;
 #[cfg(feature = "destination")]
 pub use destination::Destination;
-#[cfg(feature = "builder")]
-pub use bindings::builder::waybill::partner::output::Label;
 #[cfg(feature = "builder")]
 pub use output::Output;
 pub use placeholders::{Calendar, add_days, format_time};

@@ -78,6 +78,7 @@ impl Job {
             time: format!("{seconds}{fraction}{offset}"),
             scope: self.scope.iter().map(|entry| (entry.name.clone(), entry.value.clone())).collect(),
             calendar: self.calendar(),
+            day_serial: value_of(&self.extra, "day-serial").and_then(|number| number.parse().ok()),
         }
     }
 }

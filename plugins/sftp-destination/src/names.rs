@@ -11,6 +11,7 @@
 //! | `{date+1wd}`, `{date-2wd:%d%m}` | so many working days later or earlier; `+0wd` and `-0wd` move only a day off, to the working day after or before |
 //! | `{scope.NAME}` | the job's parameter `NAME`: letters and digits, with `-`, `_` and `.` between them, of at most 100 bytes; another value fails the job |
 //! | `{serial}`, `{serial:6}` | the serial number; with so many digits, and a longer one fails the job |
+//! | `{day_serial}`, `{day_serial:3}`, `{day_serial:A}` | beside a serial number, the file's number within its day; with so many digits; as a letter |
 //! | `{tenant}` | the tenant's id |
 //!
 //! All stay the same for every attempt and for a replacement, unless the calendar or the scope is changed; the host

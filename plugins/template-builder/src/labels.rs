@@ -23,7 +23,8 @@ impl Labels {
             of_filter.give(row, Label::Word(text(value)?)).map(|()| value.clone())
         });
         environment.add_function("label", move |row: &Value, named: Kwargs| {
-            let number = |name| text(&named.get(name)?)?.parse().map_err(|_| wrong(format!("`{name}` must be a whole number")));
+            let number =
+                |name| text(&named.get(name)?)?.parse().map_err(|_| wrong(format!("`{name}` must be a whole number")));
             let label = match named.args().collect::<Vec<_>>()[..] {
                 ["word"] => Label::Word(text(&named.get("word")?)?),
                 ["line"] => Label::Line(number("line")?),
@@ -40,7 +41,8 @@ impl Labels {
     }
 
     fn give(&self, row: &Value, label: Label) -> Result<(), Error> {
-        let source = RowSource::of(row).ok_or_else(|| wrong("`label` needs a whole row of a query, as in label(row)"))?;
+        let source =
+            RowSource::of(row).ok_or_else(|| wrong("`label` needs a whole row of a query, as in label(row)"))?;
         self.waiting().push((source, label));
         Ok(())
     }

@@ -206,7 +206,9 @@ impl State {
     }
 
     fn has_committed(&self, id: &str) -> bool {
-        self.log.iter().any(|logged| logged.imported.is_some() && logged.request.target == format!("/uploads/{id}/commit"))
+        self.log
+            .iter()
+            .any(|logged| logged.imported.is_some() && logged.request.target == format!("/uploads/{id}/commit"))
     }
 
     fn has(&self, key: &str) -> bool {

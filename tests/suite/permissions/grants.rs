@@ -59,6 +59,8 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("acknowledged_findings", &[Api, Worker, Recovery, Reader], ""),
     ("event_data", &[Api, Dispatcher, Reader], ""),
     ("upload_chunks", &[Api, Worker], ""),
+    ("upload_chunks", &[Corrector], "upload_id"),
+    ("row_records", &[Corrector], "secret"),
     ("kept_files", BUT_DISPATCHER, ""),
     ("row_records", &[Api, Worker], ""),
     (
@@ -71,10 +73,13 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("row_files", BUT_DISPATCHER, ""),
     ("file_references", BUT_DISPATCHER, ""),
     ("quotes", BUT_DISPATCHER, ""),
+    ("reply_fields", BUT_DISPATCHER, ""),
     ("answer_folders", BUT_DISPATCHER, ""),
     ("answers", BUT_DISPATCHER, ""),
     ("job_answers", BUT_DISPATCHER, ""),
     ("answer_troubles", BUT_DISPATCHER, ""),
+    ("answer_readers", BUT_DISPATCHER, ""),
+    ("answer_notices", &[Api], ""),
     ("answer_parts", &[Api], ""),
     ("answer_rows", &[Api], ""),
     ("_sqlx_migrations", ALL, ""),
@@ -117,12 +122,13 @@ const SELECT: &[(&str, &[Role], &str)] = &[
 
 const INSERT: &[(&str, &[Role], &str)] = &[
     ("adopted_files", &[Api], "destination_id name folded_name bytes sha256 seen_at reason adopted_by"),
-    ("uploads", &[Api, Worker], "id in_bucket review_at"),
-    ("upload_chunks", &[Api, Worker], "upload_id number content is_compressed"),
+    ("uploads", &[Api, Worker, Corrector], "id in_bucket review_at"),
+    ("upload_chunks", &[Api, Worker, Corrector], "upload_id number content is_compressed"),
     ("deliveries", &[Api], "upload_id not_after deadline"),
     ("small_exports", &[Worker], "job_id version size skip why"),
     ("member_sizes", &[Worker], "job_id sizes"),
     ("row_amounts", &[Worker], ""),
+    ("row_labels", &[Worker], ""),
     ("row_files", &[Worker], "upload_id batch_id positions"),
     ("file_references", &[Worker], "destination_id sha256 reference"),
     (
@@ -179,7 +185,7 @@ const INSERT: &[(&str, &[Role], &str)] = &[
 const UPDATE: &[(&str, &[Role], &str)] = &[
     ("answers", &[Worker], "upload_id bytes sha256"),
     ("answer_folders", &[Worker], "listed_at problem problem_since token expires_at due_at"),
-    ("uploads", &[Api, Worker], "chunks bytes sha256 review_at"),
+    ("uploads", &[Api, Worker, Corrector], "chunks bytes sha256 review_at"),
     ("uploads", &[Api], "name folded_name named_at"),
     ("schedules", &[Api], "since last_occurrence known_system known_timeline"),
     ("export_jobs", &[Worker], "row_count"),

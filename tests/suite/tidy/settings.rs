@@ -50,7 +50,13 @@ fn every_setting_of_a_plugin_is_in_the_guide_as_its_source_has_it() -> anyhow::R
 fn every_setting_of_a_reader_is_in_its_page_as_its_source_has_it() -> anyhow::Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let document = std::fs::read_to_string(root.join("docs/reference/readers.md"))?;
-    for source in ["pain002-answers/src/lib.rs", "x12-answers/src/lib.rs", "csv-answers/src/options.rs", "answer-fields/src/options.rs", "fixed-width-answers/src/layout.rs"] {
+    for source in [
+        "pain002-answers/src/lib.rs",
+        "x12-answers/src/lib.rs",
+        "csv-answers/src/options.rs",
+        "answer-fields/src/options.rs",
+        "fixed-width-answers/src/layout.rs",
+    ] {
         let text = std::fs::read_to_string(root.join("plugins").join(source))?;
         assert!(rows(&text).len() > 2, "{source} has no table");
         assert_eq!(missing(&document, &text), Vec::<&str>::new(), "plugins/{source}");

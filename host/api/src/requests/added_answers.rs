@@ -2,8 +2,8 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use waybill_operations::jobs::with_own_file;
 use waybill_operations::answers::{AddedAnswer, AnswerAddition, StatedAnswer};
+use waybill_operations::jobs::with_own_file;
 use waybill_operations::{OperationError, destinations};
 use waybill_rules::access::AccessRole;
 use waybill_rules::answers::AnswerResult;
@@ -87,13 +87,21 @@ impl Operation for RecordAnswer {
             their_reason: self.their_reason.as_deref(),
         };
         let addition = addition(context, &self.reason, self.answer.as_deref());
-        let (added, stands) = Box::pin(addition.record(with_own_file(&context.pool, context.job(&self.job).await?).await?, stated)).await?;
+        let (added, stands) =
+            Box::pin(addition.record(with_own_file(&context.pool, context.job(&self.job).await?).await?, stated))
+                .await?;
         Ok(done(added, &stands))
     }
 }
 
 fn addition<'a>(context: &'a Context, reason: &'a Words, stands_for: Option<&'a str>) -> AnswerAddition<'a> {
-    AnswerAddition { pool: &context.pool, uploads: &context.uploads, by: &context.caller.name, reason: &reason.0, stands_for }
+    AnswerAddition {
+        pool: &context.pool,
+        uploads: &context.uploads,
+        by: &context.caller.name,
+        reason: &reason.0,
+        stands_for,
+    }
 }
 
 fn done(added: AddedAnswer, more: &str) -> Done<AddedAnswer> {

@@ -3,8 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_operations::jobs::with_own_file;
 use waybill_operations::answers::{self, AnswerDetails, AnswersOfJob, TieRequest};
+use waybill_operations::jobs::with_own_file;
 use waybill_operations::words::counted;
 use waybill_operations::{OperationError, destinations};
 use waybill_rules::access::AccessRole;
@@ -63,7 +63,10 @@ impl Operation for ListRefusedRows {
     const ROUTE: Route = Route { name: "job.refused_rows", path: "/jobs/{job}/refused-rows", ..PreviewKeptFile::ROUTE };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let (job, skip) = (with_own_file(&context.pool, context.job(&self.job).await?).await?, cursor::<u32>(self.cursor)?.unwrap_or_default());
+        let (job, skip) = (
+            with_own_file(&context.pool, context.job(&self.job).await?).await?,
+            cursor::<u32>(self.cursor)?.unwrap_or_default(),
+        );
         let rows = answers::refused_rows(&context.pool, job, skip, self.limit.0 + 1).await?;
         Ok(Page::of(rows, &self.limit, |_| skip.saturating_add(self.limit.0.into()).to_string()))
     }
@@ -138,7 +141,8 @@ impl Operation for ListNotices {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let skip = cursor::<u32>(self.cursor)?.unwrap_or_default();
-        let found = answers::notices(&context.pool, context.tenant, &self.answer, self.part, skip, self.limit.0 + 1).await?;
+        let found =
+            answers::notices(&context.pool, context.tenant, &self.answer, self.part, skip, self.limit.0 + 1).await?;
         Ok(Page::of(found, &self.limit, |_| skip.saturating_add(self.limit.0.into()).to_string()))
     }
 }

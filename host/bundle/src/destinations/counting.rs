@@ -24,6 +24,7 @@ pub(super) fn check(
     manifest: &Manifest,
     settings: &BTreeMap<String, String>,
 ) -> Result<(), String> {
+    check_day_serial(manifest, settings)?;
     if counting == Counting::default() {
         return Ok(());
     }
@@ -39,14 +40,9 @@ pub(super) fn check(
     if manifest.contract.names_reused {
         return Ok(());
     }
-    // The members of an archive have no names at the partner.
-    let names: Vec<&str> = match settings.get("name") {
-        Some(name) if manifest.members().is_empty() || asks_for_zip(settings.iter()) => vec![name],
-        _ => manifest.members().iter().map(|member| member.name.as_str()).collect(),
-    };
     let repeats =
         |name: &str| name.contains("{serial") && !name.contains("{key}") && !shows_period(name, counting.reset);
-    if !names.into_iter().any(repeats) {
+    if !final_names(manifest, settings).into_iter().any(repeats) {
         return Ok(());
     }
     let date = match counting.reset {
@@ -59,6 +55,33 @@ pub(super) fn check(
          into the file's name, or set `names_reused = true` under [contract] in partner.toml if the partner agreed to reuse names. \
          A date that is moved by working days does not count, because several days share it"
     ))
+}
+
+/// Refuses `{day_serial}` where it has no value, and in a name that would come again on the next day.
+fn check_day_serial(manifest: &Manifest, settings: &BTreeMap<String, String>) -> Result<(), String> {
+    // The destination plugin also sends files that were built earlier, whose counts it is not told.
+    const OF_THE_BUILD: [&str; 5] = ["name", "reference", "header", "trailer", "template"];
+    let uses = |text: &str| text.contains("{day_serial");
+    if let Some((name, _)) = settings.iter().find(|(name, text)| uses(text) && !OF_THE_BUILD.contains(&name.as_str())) {
+        return Err(format!("the setting {name:?} cannot have {{day_serial}}; use it in the file's name or content"));
+    }
+    let repeats = |name: &&str| {
+        uses(name) && !name.contains("{key}") && !name.contains("{serial") && !shows_period(name, Some(Reset::Daily))
+    };
+    match final_names(manifest, settings).into_iter().find(repeats) {
+        Some(name) if !manifest.contract.names_reused => {
+            Err(format!("the name {name} would come again on the next day; put {{date}} or {{key}} into it"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The members of an archive have no names at the partner.
+fn final_names<'a>(manifest: &'a Manifest, settings: &'a BTreeMap<String, String>) -> Vec<&'a str> {
+    match settings.get("name") {
+        Some(name) if manifest.members().is_empty() || asks_for_zip(settings.iter()) => vec![name],
+        _ => manifest.members().iter().map(|member| member.name.as_str()).collect(),
+    }
 }
 
 /// True if the name's dates differ from one period to the next. A counter without periods needs at least the year.

@@ -30,7 +30,9 @@ pub(super) fn apply(
                 ),
             ));
         }
-        if rules.serial.is_none() && member.templates().any(|template| template.has("serial")) {
+        if rules.serial.is_none()
+            && member.templates().any(|template| waybill_rules::counting::is_numbered(template.as_str()))
+        {
             return Err(at.fault(
                 &["rules"],
                 format!(

@@ -11,6 +11,7 @@ mod counting;
 pub(crate) mod list;
 mod members;
 mod name_parameters;
+mod pieces;
 pub(crate) mod refused;
 mod row_keys;
 mod shared;
@@ -163,7 +164,8 @@ fn destination(
     )?;
     let expected_files = one.expected_files(at, calendar.as_ref())?;
     let keeping = one.rules.keeping().map_err(|(key, why)| at.fault(&["rules", key], why))?;
-    let rows = row_keys::read(&one, shared.manifest, &mut rules, at)?;
+    let mut rows = row_keys::read(&one, shared.manifest, &mut rules, at)?;
+    pieces::apply(shared.manifest, &rules, keeping, &mut rows, at)?;
     let answers = answers::rules(&one, shared, &rows, rules.serial.is_some(), at)?;
     let decryption_key = answers::decryption_key(&one, shared, at)?;
     let counting = one.rules.counting();

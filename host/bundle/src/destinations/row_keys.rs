@@ -91,6 +91,7 @@ fn keyed(query: &WrittenQuery) -> Result<Option<KeyedQuery>, (&'static str, &'st
                 send,
                 max_rows: query.max_rows,
                 holds_bad_rows: query.bad_rows == Some(BadRows::Hold),
+                in_pieces: false,
                 amount: query.amount.clone(),
                 currency: query.currency.clone(),
             }))

@@ -67,9 +67,13 @@ pub(crate) fn check_set(
     settings: &BTreeMap<String, String>,
     at: &Position<'_>,
 ) -> Result<(), DocumentError> {
-    if manifest.api().is_some() && !manifest.members().is_empty() && !asks_for_zip(settings.iter()) {
+    if manifest.api().is_some()
+        && !manifest.members().is_empty()
+        && manifest.pieces().is_none()
+        && !asks_for_zip(settings.iter())
+    {
         return Err(
-            at.fault(&["url"], "an API gets one file for each delivery key; pack the set with `compress = \"zip\"`")
+            at.fault(&["url"], "an API gets one file for each delivery key; pack the set with `compress = \"zip\"`, or send one query in `pieces`")
         );
     }
     Ok(())

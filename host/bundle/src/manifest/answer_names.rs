@@ -12,10 +12,19 @@ impl Manifest {
     }
 
     pub(super) fn check_answer_names(&self, document: &Document<'_>) -> Result<(), DocumentError> {
-        self.answers.iter().enumerate().filter(|(_, answers)| answers.route.is_none()).try_for_each(|(at, answers)| self.check_answer_name(at, answers, document))
+        self.answers
+            .iter()
+            .enumerate()
+            .filter(|(_, answers)| answers.route.is_none())
+            .try_for_each(|(at, answers)| self.check_answer_name(at, answers, document))
     }
 
-    fn check_answer_name(&self, at: usize, answers: &AnswerTerms, document: &Document<'_>) -> Result<(), DocumentError> {
+    fn check_answer_name(
+        &self,
+        at: usize,
+        answers: &AnswerTerms,
+        document: &Document<'_>,
+    ) -> Result<(), DocumentError> {
         let final_name = &self.names.final_name;
         let auxiliary = self.contract.auxiliary.iter().map(|file| ("auxiliary", &file.name));
         let mut ours = [("final", final_name), ("temporary", &self.names.temporary)].into_iter().chain(auxiliary);

@@ -20,15 +20,22 @@ impl Manifest {
             let (key, what) = match (self.api.as_deref_mut(), &reader.route) {
                 (None, None) => continue,
                 (None, Some(_)) => ("route", "`route` is for an API, and there is no [api]; set `name` instead"),
-                (Some(_), None) => ("name", "an API has no folder; set `route` to \"commit\", or to a route under [api.look]"),
+                (Some(_), None) => {
+                    ("name", "an API has no folder; set `route` to \"commit\", or to a route under [api.look]")
+                }
                 (Some(api), Some(route)) if route != COMMIT && !api.look.contains_key(route) => {
                     ("route", "`route` must be \"commit\", or the name of a route under [api.look]")
                 }
                 (Some(_), Some(_)) if reader.accepts_by_silence => {
                     ("silence", "an API that gives no result has accepted nothing; remove `silence`")
                 }
-                (Some(api), Some(route)) if route == COMMIT && reader.accepts_unnamed_rows && api.commit.delivered.contains(&202) => {
-                    ("unnamed_rows", "a commit that gets 202 is not processed yet, so its reply accepts no rows; read the result from a route under [api.look]")
+                (Some(api), Some(route))
+                    if route == COMMIT && reader.accepts_unnamed_rows && api.commit.delivered.contains(&202) =>
+                {
+                    (
+                        "unnamed_rows",
+                        "a commit that gets 202 is not processed yet, so its reply accepts no rows; read the result from a route under [api.look]",
+                    )
                 }
                 (Some(api), Some(route)) => {
                     if !api.results.contains(route) {

@@ -2,6 +2,7 @@
 
 pub(crate) mod answers;
 pub(crate) mod member;
+pub(crate) mod split;
 
 use serde::{Deserialize, Serialize};
 use waybill_builtins::Builtin;

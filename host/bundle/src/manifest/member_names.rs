@@ -5,12 +5,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use waybill_rules::job::contract::Acknowledgment;
+use waybill_rules::job::contract::{Acknowledgment, SmallExportRule};
 use waybill_rules::job::names::{NamePattern, Parts, check_name, fold_name};
 use waybill_rules::job::portable_name;
 
 use super::component_file::ComponentFile;
 use super::component_file::member::{MOST_FILES, Member};
+use super::component_file::split::Split;
 use super::{FILE, Manifest};
 use crate::document::{Document, DocumentError};
 use crate::text_template::TextTemplate;
@@ -28,9 +29,15 @@ impl Manifest {
         &self.members
     }
 
+    /// The query whose rows leave in pieces, and how they are divided.
+    pub fn pieces(&self) -> Option<(&str, &Split)> {
+        let mut data = self.members().iter().filter_map(Member::data);
+        data.find_map(|one| Some((one.query.as_str(), one.split.as_ref().filter(|split| split.makes_pieces)?)))
+    }
+
     /// The builders that members use. A file is there twice only if it is pinned in two ways.
     pub fn member_builders(&self) -> Vec<&ComponentFile> {
-        let mut builders: Vec<_> = self.members().iter().filter_map(|one| Some(&one.data()?.builder)).collect();
+        let mut builders: Vec<_> = self.members().iter().filter_map(|one| Some(&one.built()?.builder)).collect();
         builders.sort_by_key(|builder| (&builder.file, builder.sha256.map(|pin| pin.0)));
         builders.dedup();
         builders
@@ -56,6 +63,7 @@ impl Manifest {
         document: &Document<'_>,
     ) -> Result<(), DocumentError> {
         let is_archive = asks_for_zip(settings.iter());
+        self.check_pieces(is_archive, document)?;
         let mut taken = HashMap::new();
         for (index, member) in self.members().iter().enumerate() {
             let fault = |what| document.fault(&["member", &index.to_string(), "name"], what);
@@ -72,7 +80,9 @@ impl Manifest {
         let finals: Vec<String> = if is_archive {
             vec![self.archive_sample(settings)]
         } else {
-            self.check_names_beside(document)?;
+            if self.pieces().is_none() {
+                self.check_names_beside(document)?;
+            }
             self.members().iter().flat_map(|member| samples(member, "{key}", [1])).collect()
         };
         let mut single = self.clone();
@@ -82,6 +92,28 @@ impl Manifest {
             single.check_against_final(document)?;
         }
         Ok(())
+    }
+
+    /// Refuses what treats the files of a run as one delivery.
+    fn check_pieces(&self, is_archive: bool, document: &Document<'_>) -> Result<(), DocumentError> {
+        let contract = &self.contract;
+        let (path, what) = if self.pieces().is_none() {
+            return Ok(());
+        } else if self.members().len() > 1 {
+            (["member", "1"], "there can be no other [[member]]; remove it, or send a set with `split`")
+        } else if is_archive {
+            (["options", "compress"], "they cannot share an archive; move `compress` into the member's `options`")
+        } else if contract.names_reused {
+            (["contract", "names_reused"], "they have no order in which to reuse a name; remove `names_reused`")
+        } else if contract.min_rows.is_some() || contract.min_percent.is_some() {
+            let key = if contract.min_rows.is_some() { "min_rows" } else { "min_percent" };
+            (["contract", key], "a run has no size to judge; remove this term")
+        } else if contract.empty.is_some_and(|rule| rule != SmallExportRule::Skip) {
+            (["contract", "empty"], "a run without rows sends nothing; remove `empty`")
+        } else {
+            return Ok(());
+        };
+        Err(document.fault(&path, format!("with `pieces`, each file is a delivery of its own, so {what}")))
     }
 
     fn check_member_name(&self, member: &Member, is_archive: bool) -> Result<(), String> {

@@ -43,9 +43,8 @@ pub fn parse_with_files(directory: &Path, text: &str) -> Result<(Manifest, Vec<S
         match read(directory, file) {
             Ok(keys) => contents.extend(["\0", answers.public_keys.insert(keys)]),
             Err(why) => {
-                return Err(
-                    Document::parse(FILE, text, true)?.fault(&["answers", &index.to_string(), "signed_by"], format!("{file} {why}"))
-                );
+                return Err(Document::parse(FILE, text, true)?
+                    .fault(&["answers", &index.to_string(), "signed_by"], format!("{file} {why}")));
             }
         }
     }
@@ -58,7 +57,8 @@ pub fn parse_with_files(directory: &Path, text: &str) -> Result<(Manifest, Vec<S
 pub fn option_file_names(text: &str) -> Vec<String> {
     let all = text.parse::<toml::Table>().unwrap_or_default();
     let readers = all.get("answers").map(|one| one.as_array().map_or(std::slice::from_ref(one), Vec::as_slice));
-    let signed_by = readers.into_iter().flatten().filter_map(|answers| answers.get("signed_by")?.as_str()).map(str::to_owned);
+    let signed_by =
+        readers.into_iter().flatten().filter_map(|answers| answers.get("signed_by")?.as_str()).map(str::to_owned);
     named(text).into_iter().map(|one| one.file).chain(signed_by).filter(|name| is_allowed(name)).collect()
 }
 

@@ -27,8 +27,9 @@ pub fn repinned(text: &str, components: &[(&str, Sha256)]) -> Result<String, Doc
     }
     for (_, sha256) in components.iter().filter(|(table, _)| *table == World::Answers.name()) {
         let readers = (0..usize::MAX).map(|index| index.to_string()).take_while(|at| document.has(&["answers", at]));
-        let with_that_file = readers
-            .filter(|at| document.text_at(&["answers", at, "file"]).is_none_or(|file| file == World::Answers.component()));
+        let with_that_file = readers.filter(|at| {
+            document.text_at(&["answers", at, "file"]).is_none_or(|file| file == World::Answers.component())
+        });
         pins.extend(with_that_file.filter_map(|at| Some((document.span(&["answers", &at, "sha256"])?, *sha256))));
     }
     // Replacing from the end keeps the earlier spans valid.

@@ -21,7 +21,9 @@ pub(super) fn record_for_job(job: Uuid) -> Form {
 
 pub(super) fn record_in_place_of(answer: Uuid) -> Form {
     let hint = "Its delivery key or id. This answer then needs no person any more, so first record what it says of other jobs, on their pages.";
-    with_statement(Form::new::<RecordAnswer>("Record what it says", json!({ "answer": answer })).required("job", "Job", hint))
+    with_statement(
+        Form::new::<RecordAnswer>("Record what it says", json!({ "answer": answer })).required("job", "Job", hint),
+    )
 }
 
 fn with_statement(form: Form) -> Form {

@@ -5,10 +5,13 @@
 use maud::{Markup, html};
 use serde_json::json;
 use waybill_api::requests::answers::{
-    DismissAnswer, DownloadAnswer, FetchAnswers, ListAnswers, ListAnswersOfJob, ListNotices, ListRefusedRows, ShowAnswer, TieAnswer,
+    DismissAnswer, DownloadAnswer, FetchAnswers, ListAnswers, ListAnswersOfJob, ListNotices, ListRefusedRows,
+    ShowAnswer, TieAnswer,
 };
 use waybill_api::requests::fields::Limit;
-use waybill_operations::answers::{AnswerDetails, notice_in_words, part_in_words, result_of_part, state_in_words, verdict_in_words};
+use waybill_operations::answers::{
+    AnswerDetails, notice_in_words, part_in_words, result_of_part, state_in_words, verdict_in_words,
+};
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::words::counted;

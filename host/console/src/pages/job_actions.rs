@@ -121,7 +121,7 @@ impl Actions<'_> {
     fn can_build_anew(&self) -> bool {
         let sends_kept_file =
             self.story.next.iter().any(|step| step.consequences.contains(&Consequence::SendsKeptFile));
-        sends_kept_file && self.job.set.is_none() && self.job.resends.is_none()
+        sends_kept_file && self.job.set.is_none() && self.job.resends.is_none() && self.job.piece_of.is_none()
     }
 
     /// Every possible step that has no button elsewhere on the page.

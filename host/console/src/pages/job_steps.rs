@@ -71,7 +71,7 @@ fn built(job: &JobSummary, story: &Story, destination: &DestinationProfile) -> S
     }
     let authorized = story.timeline.iter().find(|line| line.kind == "DeliveryAuthorized").map(|line| line.at);
     let at = job.kept_files.last().map(|file| file.built_at).or(authorized);
-    if at.is_some() || job.file.is_some() {
+    if at.is_some() || job.file.is_some() || job.pieces.is_some() {
         Step::new("Built", Tone::Good).at(at)
     } else if story.receipt.is_some() {
         Step::new("Built", Tone::Good).saying("by another job")
@@ -99,6 +99,17 @@ fn approved(job: &JobSummary, destination: &DestinationProfile) -> Option<Step> 
 
 fn delivered(job: &JobSummary, story: &Story) -> Step {
     let step = |tone| Step::new("Delivered", tone);
+    if let Some(pieces) = &job.pieces {
+        let is_whole = job.status == "Completed" && pieces.delivered == pieces.total;
+        let tone = if is_whole {
+            Tone::Good
+        } else if pieces.under_way > 0 {
+            Tone::Busy
+        } else {
+            Tone::Warn
+        };
+        return step(tone).saying(pieces.in_short());
+    }
     if let Some(receipt) = &story.receipt {
         let step = step(Tone::Good).at(receipt.delivered_at);
         return if receipt.job == job.job { step } else { step.saying("by another job") };
@@ -123,10 +134,11 @@ fn accepted(job: &JobSummary, destination: &DestinationProfile) -> Option<Step> 
     }
     if let Some(standing) = &job.standing {
         let tone = match standing.result {
-            Some(AnswerResult::Accepted) => Tone::Good,
             Some(AnswerResult::PartlyAccepted) => Tone::Warn,
             Some(AnswerResult::Refused) => Tone::Bad,
-            Some(AnswerResult::Received) | None if standing.is_overdue => Tone::Warn,
+            _ if standing.is_overdue || standing.answer_with_notices.is_some() => Tone::Warn,
+            _ if standing.is_accepted_by_silence() => Tone::Good,
+            Some(AnswerResult::Accepted) => Tone::Good,
             Some(AnswerResult::Received) | None => Tone::Busy,
         };
         return Some(step(tone).saying(&standing.summary).at(standing.answered_at));

@@ -150,8 +150,13 @@ pub(super) fn table(visit: &Visit<'_>, jobs: &[JobSummary]) -> Table {
             .filter(|_| job.answer.is_none())
             .map(|reason| bounded(reason, MOST_OF_A_REASON))
             .chain(remark(job));
-        let below =
-            job.replaces.map(|_| "retry").into_iter().chain(job.file.as_deref()).collect::<Vec<_>>().join(" · ");
+        let below = job
+            .replaces
+            .map(|_| "retry")
+            .into_iter()
+            .chain(job.file_or_pieces().as_deref())
+            .collect::<Vec<_>>()
+            .join(" · ");
         [
             Cell::new("", delivery(visit, job.job, &job.destination_name, &name_of(visit, job), &below)),
             Cell::new(

@@ -117,19 +117,23 @@ impl JobRecord {
         Ok(self.with_retries(|| kept_files::keep(&self.pool, &keeping)).await?)
     }
 
-    pub(super) async fn store_file(&self, built: &OutgoingFile, begun: &mut Vec<Uuid>) -> Result<StoredFile, UploadError> {
+    pub(super) async fn store_file(
+        &self,
+        built: &OutgoingFile,
+        begun: &mut Vec<Uuid>,
+    ) -> Result<StoredFile, UploadError> {
         let OutgoingFile { name, member, part, file, content, is_encrypted, rows, .. } = built;
-            let keeps_clear_text = *is_encrypted && self.keeping.keep_clear_text && content.sha256() != file.sha256();
-            Ok(StoredFile {
-                upload_id: self.store(file, begun).await?,
-                clear_upload_id: if keeps_clear_text { Some(self.store(content, begun).await?) } else { None },
-                rows_upload_id: None,
-                name: name.clone().unwrap_or_default(),
-                member: member.clone(),
-                part: *part,
-                row_count: *rows,
-                is_encrypted: *is_encrypted,
-            })
+        let keeps_clear_text = *is_encrypted && self.keeping.keep_clear_text && content.sha256() != file.sha256();
+        Ok(StoredFile {
+            upload_id: self.store(file, begun).await?,
+            clear_upload_id: if keeps_clear_text { Some(self.store(content, begun).await?) } else { None },
+            rows_upload_id: None,
+            name: name.clone().unwrap_or_default(),
+            member: member.clone(),
+            part: *part,
+            row_count: *rows,
+            is_encrypted: *is_encrypted,
+        })
     }
 
     pub(super) async fn hand_over(&self, begun: &[Uuid]) {

@@ -77,7 +77,8 @@ impl JobRecord {
                     file: self.store_file(file, begun).await?,
                 });
             }
-            outcome = pieces::add(&self.pool, self.job, self.attempt, &next, self.keeping.keep_seconds.unwrap_or(0)).await?;
+            outcome =
+                pieces::add(&self.pool, self.job, self.attempt, &next, self.keeping.keep_seconds.unwrap_or(0)).await?;
         }
         Ok(outcome)
     }

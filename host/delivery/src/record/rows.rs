@@ -68,8 +68,9 @@ fn end(error: &RowsError) -> AttemptEnd {
             AttemptEnd::Released(ReleaseReason::Withheld { why })
         }
         RowsError::NotOwner => AttemptEnd::Nothing { why },
-        RowsError::Unrepeatable | RowsError::LabelWithoutRow { .. } | RowsError::Unread { .. } | RowsError::OtherRows { .. } => {
-            AttemptEnd::Failed { reason: FailureReason::BuildFailed, cause: why }
-        }
+        RowsError::Unrepeatable
+        | RowsError::LabelWithoutRow { .. }
+        | RowsError::Unread { .. }
+        | RowsError::OtherRows { .. } => AttemptEnd::Failed { reason: FailureReason::BuildFailed, cause: why },
     }
 }

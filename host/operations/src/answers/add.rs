@@ -51,10 +51,16 @@ pub struct AddedAnswer {
 
 impl AnswerAddition<'_> {
     /// Stores a file for a host to read.
-    pub async fn hand_in(&self, destination: Uuid, file_name: Option<&str>, content: Content) -> Result<AddedAnswer, OperationError> {
+    pub async fn hand_in(
+        &self,
+        destination: Uuid,
+        file_name: Option<&str>,
+        content: Content,
+    ) -> Result<AddedAnswer, OperationError> {
         let readers = AnswerRules::from_stored(&adding::rules_in_force(self.pool, destination).await?)?;
         let Some(most_bytes) = readers.iter().map(|reader| reader.most_bytes).max() else {
-            let why = "No reader reads this partner's answers. Record what the file says with `waybill answer add --job`.";
+            let why =
+                "No reader reads this partner's answers. Record what the file says with `waybill answer add --job`.";
             return Err(refusal("NoReader", why));
         };
         let original = self.original(destination).await?;
@@ -74,7 +80,8 @@ impl AnswerAddition<'_> {
         let original = self.original(destination).await?;
         let refused = self.refused_rows(job, destination, &stated).await?;
         let keys: Vec<_> = refused.iter().map(|row| &row.words).collect();
-        let text = json!({ "job": job.id, "result": stated.result, "refused": keys, "their_reason": stated.their_reason });
+        let text =
+            json!({ "job": job.id, "result": stated.result, "refused": keys, "their_reason": stated.their_reason });
         let stream = futures::stream::iter([Ok(format!("{text}\n").into())]).boxed();
         let upload = self.store(Content { announced_bytes: None, stream }, u64::MAX).await?;
         let answer = self.new_answer(destination, STATEMENT, &upload, original.as_ref());
@@ -85,7 +92,12 @@ impl AnswerAddition<'_> {
         Ok((answer, standing.map_or("The job's explanation says how it stands.".to_owned(), |one| sentences(&one))))
     }
 
-    async fn refused_rows(&self, job: JobRef, destination: Uuid, stated: &StatedAnswer<'_>) -> Result<Vec<RefusedRow>, OperationError> {
+    async fn refused_rows(
+        &self,
+        job: JobRef,
+        destination: Uuid,
+        stated: &StatedAnswer<'_>,
+    ) -> Result<Vec<RefusedRow>, OperationError> {
         if !stated.names_rows() {
             return Ok(Vec::new());
         }
@@ -103,7 +115,8 @@ impl AnswerAddition<'_> {
         let found = adding::names(self.pool, destination, &ids::range(typed)?).await?;
         let id = ids::choose(typed, found.iter().map(|one| one.id))?;
         found.into_iter().find(|one| Some(one.id) == id).map(Some).ok_or_else(|| {
-            let text = format!("this destination has no answer with the id {typed}; `waybill answer list` shows the answers");
+            let text =
+                format!("this destination has no answer with the id {typed}; `waybill answer list` shows the answers");
             OperationError::not_found("NoSuchAnswer", Message::new(text))
         })
     }
@@ -114,7 +127,8 @@ impl AnswerAddition<'_> {
             let (kind, code, why) = match error {
                 UploadError::Store(error) => return error.into(),
                 UploadError::TooLarge(most) => {
-                    let why = format!("the file has more than {} MiB (most_mib under [answers] in partner.toml)", most >> 20);
+                    let why =
+                        format!("the file has more than {} MiB (most_mib under [answers] in partner.toml)", most >> 20);
                     (RefusalKind::Invalid, "TooLarge", why)
                 }
                 UploadError::Cut(_) => (RefusalKind::Invalid, "Incomplete", error.to_string()),
@@ -124,7 +138,13 @@ impl AnswerAddition<'_> {
         })
     }
 
-    fn new_answer<'a>(&'a self, destination: Uuid, name: &'a str, upload: &Upload, original: Option<&NamedAnswer>) -> NewAnswer<'a> {
+    fn new_answer<'a>(
+        &'a self,
+        destination: Uuid,
+        name: &'a str,
+        upload: &Upload,
+        original: Option<&NamedAnswer>,
+    ) -> NewAnswer<'a> {
         NewAnswer {
             destination_id: destination,
             name,
@@ -146,7 +166,8 @@ impl StatedAnswer<'_> {
         let why = match self.result {
             None if !self.names_rows() => "give the file's result, or the keys of refused rows".to_owned(),
             Some(AnswerResult::Refused | AnswerResult::Accepted) if self.names_rows() => {
-                "that result is for the whole file; if they accepted all but these rows, it is partly_accepted".to_owned()
+                "that result is for the whole file; if they accepted all but these rows, it is partly_accepted"
+                    .to_owned()
             }
             _ if self.their_reason.is_some_and(is_unfit) => {
                 format!("the partner's reason must be one line of at most {MOST_REASON_CHARACTERS} characters")
@@ -161,7 +182,9 @@ impl StatedAnswer<'_> {
 fn name_in_folder(readers: &[AnswerRules], given: &str) -> Result<String, OperationError> {
     let name = given.rsplit(['/', '\\']).next().unwrap_or_default();
     if name.trim().is_empty() || name.chars().count() > LONGEST_NAME || name.contains(char::is_control) {
-        return Err(OperationError::invalid(format!("the file's name must be one line of at most {LONGEST_NAME} characters")));
+        return Err(OperationError::invalid(format!(
+            "the file's name must be one line of at most {LONGEST_NAME} characters"
+        )));
     }
     let mut fitting: Vec<_> = readers
         .iter()
@@ -180,17 +203,24 @@ fn added(outcome: AddOutcome, upload: &Upload, refused: &[RefusedRow]) -> Result
     match outcome {
         AddOutcome::Added { answer } => Ok(AddedAnswer { answer, sha256, is_new: true }),
         AddOutcome::AlreadyAdded { answer } => Ok(AddedAnswer { answer, sha256, is_new: false }),
-        AddOutcome::Held => Err(refusal("Held", "The database was restored, and may lack the job. Run `waybill database recover` first.")),
+        AddOutcome::Held => Err(refusal(
+            "Held",
+            "The database was restored, and may lack the job. Run `waybill database recover` first.",
+        )),
         AddOutcome::AlreadyRead => {
             Err(refusal("AlreadyRead", "That answer was read, so nothing can stand for it. If it fits no job, tie it."))
         }
-        AddOutcome::NotSentBefore => {
-            Err(refusal("NotSentBefore", "That job's file cannot have been at the partner when they answered. Check which job is meant."))
-        }
+        AddOutcome::NotSentBefore => Err(refusal(
+            "NotSentBefore",
+            "That job's file cannot have been at the partner when they answered. Check which job is meant.",
+        )),
         AddOutcome::NotInFile { stranger } => {
             let key = refused.iter().find(|row| row.digest == stranger).map(|row| row.words.join(", "));
             let key = bounded(&key.unwrap_or_default(), 200);
-            Err(refusal("NotInFile", &format!("The record has no row with the key {key} in that job's file. {}", rows::SPELLING)))
+            Err(refusal(
+                "NotInFile",
+                &format!("The record has no row with the key {key} in that job's file. {}", rows::SPELLING),
+            ))
         }
     }
 }

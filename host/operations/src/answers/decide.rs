@@ -67,7 +67,13 @@ pub async fn dismiss(
 ) -> Result<(Uuid, u64), OperationError> {
     let answer = find(pool, tenant, typed).await?.answer;
     let earlier = if and_earlier { decisions::dismiss_earlier(pool, tenant, answer, by, reason).await? } else { 0 };
-    Ok((answer, earlier + u64::from(decisions::dismiss(pool, tenant, answer, by, reason).await?)))
+    let Some(is_dismissed) = decisions::dismiss(pool, tenant, answer, by, reason).await? else {
+        let text = format!(
+            "This is the result of an import, which may have failed, so nothing was dismissed. Ask the partner, and record what they say with `waybill answer add --job JOB --result RESULT --for {answer}`."
+        );
+        return Err(OperationError::conflict("ResultUnknown", Message::new(text)));
+    };
+    Ok((answer, earlier + u64::from(is_dismissed)))
 }
 
 pub async fn fetch_now(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<(), OperationError> {

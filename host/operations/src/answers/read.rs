@@ -71,8 +71,7 @@ pub async fn of_job(pool: &Pool, job: JobRef) -> Result<AnswersOfJob, OperationE
     jobs::find(pool, job).await?;
     let standings = Standings::read(pool, &[job.id]).await?;
     let standing = standings.of(job.id);
-    let none =
-        "No answer is on record, and none is awaited. Only what a reader has read, or a person has added, is listed here.";
+    let none = "No answer is on record, and none is awaited. Only what a reader has read, or a person has added, is listed here.";
     Ok(AnswersOfJob {
         job,
         sentence: standing.as_ref().map_or_else(|| none.to_owned(), sentences),
@@ -186,7 +185,9 @@ fn why_untied(part: &AnswerPart) -> String {
     let jobs = part.fitting_jobs.iter().map(|job| format!("job {job}")).collect::<Vec<_>>().join(", ");
     match part.why_untied {
         Some(WhyUntied::FitsSeveral) if part.fitting_jobs.len() == 1 => {
-            format!("It fits {jobs}, but its numbers or labels stood for other rows in the file that this job replaces.")
+            format!(
+                "It fits {jobs}, but its numbers or labels stood for other rows in the file that this job replaces."
+            )
         }
         Some(WhyUntied::FitsSeveral) => format!("It fits several jobs: {jobs}."),
         Some(WhyUntied::Repeated) => {

@@ -25,7 +25,8 @@ const RAW: usize = 400;
 /// Describes a document of evidence, also one that another version wrote.
 pub(super) fn of_document(document: Option<&serde_json::Value>, observer: &str) -> String {
     let Some(document) = document else { return format!("{observer} recorded evidence without content.") };
-    if let Some(fields) = document.pointer("/api/fields").and_then(|fields| serde_json::from_value(fields.clone()).ok()) {
+    if let Some(fields) = document.pointer("/api/fields").and_then(|fields| serde_json::from_value(fields.clone()).ok())
+    {
         return format!("The reply to the commit has the {}.", bounded(&api::fields_in_words(&fields), WORDS));
     }
     match evidence_codes::from_stored(document.clone()) {
@@ -156,7 +157,9 @@ fn seen(look: &Listing) -> String {
         Found::Present(entry) if entry.kind == api::DELIVERY => {
             format!("the status route says that the partner has {}", bounded(&entry.name, WORDS))
         }
-        Found::NotVisible { why } if why == evidence_codes::NO_STATUS_ROUTE.text || why == evidence_codes::NO_ID_YET.text => {
+        Found::NotVisible { why }
+            if why == evidence_codes::NO_STATUS_ROUTE.text || why == evidence_codes::NO_ID_YET.text =>
+        {
             format!("nothing was checked, because {why}")
         }
         Found::Present(entry) => {
@@ -251,10 +254,8 @@ pub(super) fn text<'a>(event: &'a AttemptEvent, pointer: &str) -> Option<&'a str
 
 /// True if the latest look may have left a temporary file that the contract lets a host remove.
 pub(crate) fn needs_cleanup(job: &Job, events: &[AttemptEvent]) -> bool {
-    let latest = events
-        .iter()
-        .rev()
-        .find_map(|event| evidence(event)?.look().filter(|look| look.temporary.is_some()).cloned());
+    let latest =
+        events.iter().rev().find_map(|event| evidence(event)?.look().filter(|look| look.temporary.is_some()).cloned());
     contract(job, events).is_some_and(|contract| contract.may_remove_temporaries)
         && latest.is_none_or(|look| look.may_show_a_leftover())
 }

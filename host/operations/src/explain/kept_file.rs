@@ -31,7 +31,8 @@ pub(super) fn remarks(conditions: &Conditions) -> Vec<String> {
     remarks.extend(issuer.map(|author| format!("Their token came from the job's author {}.", bounded(author, NAME))));
     remarks.extend(conditions.reference.iter().map(|word| format!("Its reference is {}.", bounded(word, NAME))));
     remarks.extend(reply_fields(conditions).map(|fields| format!("The partner's API gave it the {fields}.")));
-    remarks.extend(conditions.open_result.map(|id| format!("Its result needs a person: see `waybill answer show {id}`.")));
+    remarks
+        .extend(conditions.open_result.map(|id| format!("Its result needs a person: see `waybill answer show {id}`.")));
     let uploaded = conditions.upload.as_ref().and_then(|upload| upload.name.as_ref());
     remarks.extend(uploaded.map(|name| format!("It was uploaded as {}.", bounded(name, NAME))));
     remarks.extend(conditions.resends.iter().map(|first| {

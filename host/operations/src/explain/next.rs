@@ -212,7 +212,11 @@ fn completed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool)
                 at(awaited.until)
             )
         }
-        (None, None) => match partner.standing.as_ref().filter(|standing| standing.awaited_until.is_some() || standing.answer_with_notices.is_some()) {
+        (None, None) => match partner
+            .standing
+            .as_ref()
+            .filter(|standing| standing.awaited_until.is_some() || standing.answer_with_notices.is_some())
+        {
             Some(standing) if standing.is_overdue => "Ask the partner for their decision, which has not arrived.",
             Some(standing) if standing.answer_with_notices.is_some() => {
                 "Read the partner's notice, which `waybill job answers` shows, and then dismiss its answer."

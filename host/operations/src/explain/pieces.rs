@@ -20,7 +20,8 @@ const NAME: usize = 200;
 /// Refuses a request that needs a file, if the job is that of a run.
 pub(crate) fn refuse_run(conditions: &Conditions) -> Result<(), OperationError> {
     conditions.pieces.as_ref().map_or(Ok(()), |pieces| {
-        let text = format!("This job is a run, and has no file of its own. Name one of its pieces. {}", summary(pieces));
+        let text =
+            format!("This job is a run, and has no file of its own. Name one of its pieces. {}", summary(pieces));
         Err(OperationError::conflict("HasPieces", Message::new(text)))
     })
 }
@@ -31,7 +32,13 @@ fn summary(pieces: &Pieces) -> String {
 
 fn problems(pieces: &Pieces) -> Option<String> {
     let named: Vec<_> = (pieces.problems.iter())
-        .map(|one| format!("{} ({})", bounded(&one.delivery_key, NAME), bounded(one.name.as_deref().unwrap_or("no file"), NAME)))
+        .map(|one| {
+            format!(
+                "{} ({})",
+                bounded(&one.delivery_key, NAME),
+                bounded(one.name.as_deref().unwrap_or("no file"), NAME)
+            )
+        })
         .collect();
     (!named.is_empty()).then(|| format!("A person is needed first for {}.", named.join(", ")))
 }
@@ -51,7 +58,10 @@ impl Record {
     pub(super) fn status_of_run(&self) -> Option<String> {
         let pieces = self.conditions.pieces.as_ref()?;
         // The wait was read later, and it decides whether a person is called.
-        let progress = self.wait().filter(|wait| wait.code == "pieces").map_or_else(|| pieces.progress(), |wait| wait.sentence.clone());
+        let progress = self
+            .wait()
+            .filter(|wait| wait.code == "pieces")
+            .map_or_else(|| pieces.progress(), |wait| wait.sentence.clone());
         Some(self.notes_of_run(pieces).iter().fold(progress, |text, note| text + " " + note))
     }
 
@@ -59,7 +69,9 @@ impl Record {
         let job = &self.job;
         let is_incomplete = job.rejection.as_ref().is_some_and(|why| why["code"] == "pieces_incomplete");
         let own = match job.status {
-            Status::Queued if pieces.next == Some(RunStep::Build) => Some("It builds the remaining rows again.".to_owned()),
+            Status::Queued if pieces.next == Some(RunStep::Build) => {
+                Some("It builds the remaining rows again.".to_owned())
+            }
             Status::Running => Some("It is building pieces.".to_owned()),
             Status::Rejected if is_incomplete => Some("The run has ended without the rest.".to_owned()),
             Status::Failed | Status::Rejected => {
@@ -98,7 +110,9 @@ pub(super) fn tell_run(record: &Record, mut story: Story) -> Story {
     story.to_the_partner = format!("\"{}\"", pieces.progress());
     let (to_settle, is_owed) = (pieces.problems.first(), rows::owed::step(record).is_some());
     if job.status != Status::Failed {
-        story.next.retain(|step| matches!(step.action, Some(Action::EnableDestination { .. } | Action::ResumeDestination { .. })));
+        story.next.retain(|step| {
+            matches!(step.action, Some(Action::EnableDestination { .. } | Action::ResumeDestination { .. }))
+        });
         story.recommended.take_if(|_| !is_owed && job.status != Status::Queued);
     }
     if !job.status.is_terminal() {

@@ -72,7 +72,9 @@ pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Res
     }
     // A decision about a run covers only the rows that are in none of its pieces.
     let pieces = conditions.pieces.as_ref().filter(|_| found.state_with_rows() != Some(FileState::RowsOwed));
-    if pieces.is_some_and(|pieces| !pieces.problems.is_empty() || request.rows.is_some_and(|rows| rows != RowsDecision::Owed)) {
+    if pieces.is_some_and(|pieces| {
+        !pieces.problems.is_empty() || request.rows.is_some_and(|rows| rows != RowsDecision::Owed)
+    }) {
         found.refuse_run()?;
     }
     // The rows of a resend that has not left are those of the first copy, and stay as they are.

@@ -183,6 +183,7 @@ impl PlannedFile<'_> {
             file: None,
             is_resend: false,
             files_in_set: None,
+            pieces: None,
             rows: None,
             deadline: None,
             delivered_at: None,

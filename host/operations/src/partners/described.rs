@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 use serde_json::Value;
-use waybill_bundle::{AnswerTerms, Limits, Manifest, Member, MemberContent, Split};
+use waybill_bundle::{AnswerTerms, Limits, Manifest, Member, MemberContent};
 use waybill_plugin::{Destination, ExaminedBundle};
 use waybill_rules::api::ApiTerms;
 use waybill_rules::job::contract::{Contract, SmallExportRule};
@@ -23,6 +23,9 @@ pub struct Described {
     /// How the partner's answers are fetched and read, if the bundle has a reader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answers: Option<AnswerTerms>,
+    /// The same for each reader after the first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_answers: Vec<AnswerTerms>,
     pub components: Vec<Component>,
     /// Empty if there is no `destinations.toml`, or if it has a fault.
     pub destinations: Vec<DescribedDestination>,
@@ -78,7 +81,8 @@ pub fn describe(examined: &ExaminedBundle) -> Described {
         manifest: examined.manifest.clone(),
         contract: examined.manifest.as_ref().map(|manifest| contract_in_words(&manifest.contract)).unwrap_or_default(),
         members: examined.manifest.iter().flat_map(Manifest::members).map(member_in_words).collect(),
-        answers: examined.manifest.as_ref().and_then(Manifest::answers).cloned(),
+        answers: examined.manifest.as_ref().and_then(|manifest| manifest.answers().first()).cloned(),
+        other_answers: examined.manifest.iter().flat_map(Manifest::answers).skip(1).cloned().collect(),
         components: examined
             .components
             .iter()
@@ -124,7 +128,7 @@ impl Described {
                 line(if index == 0 { "contract" } else { "" }, promise);
             }
         }
-        if let Some(answers) = &self.answers {
+        for answers in self.answers.iter().chain(&self.other_answers) {
             line("fetches", &answers_in_words(answers));
         }
         for component in &self.components {
@@ -159,9 +163,10 @@ impl Described {
 fn answers_in_words(answers: &AnswerTerms) -> String {
     let AnswerTerms { name, period_seconds, every_seconds, most_mib, .. } = answers;
     let signed = answers.signed_by.as_ref().map(|file| format!(", signed by a key in {file}")).unwrap_or_default();
+    let silence = if answers.accepts_by_silence { "; silence means acceptance" } else { "" };
     let ways: Vec<&str> = answers.ways_to_tie().iter().map(|way| way.code()).collect();
     format!(
-        "{} of up to {most_mib} MiB{signed}, every {every_seconds} s for {period_seconds} s after a delivery; tied by {}",
+        "{} of up to {most_mib} MiB{signed}, every {every_seconds} s for {period_seconds} s after a delivery; tied by {}{silence}",
         name.as_str(),
         ways.join(", ")
     )
@@ -170,14 +175,12 @@ fn answers_in_words(answers: &AnswerTerms) -> String {
 fn member_in_words(member: &Member) -> String {
     let content = match &member.content {
         MemberContent::Data(data) => {
-            let split = match data.split {
-                Some(Split::Rows(rows)) => format!(", in parts of up to {rows} rows"),
-                Some(Split::Bytes(bytes)) => format!(", in parts of up to {bytes} bytes"),
-                None => String::new(),
-            };
+            let split = data.split.as_ref().map(|split| format!(", {split}")).unwrap_or_default();
             format!("the query {}, built by {}{split}", data.query, data.builder.file)
         }
-        MemberContent::List(list) if list.line.is_some() => "a list of the data files".to_owned(),
+        MemberContent::List(list) if list.line.is_some() || list.written_by.is_some() => {
+            "a list of the data files".to_owned()
+        }
         MemberContent::List(_) if member.templates().count() > 1 => "a summary of the set".to_owned(),
         MemberContent::List(_) => "an empty trigger".to_owned(),
     };

@@ -197,7 +197,8 @@ pub async fn preview(
     // The file has no name in this directory, and is gone when the preview ends.
     let own_limit = bundle.manifest.limits.output_bytes();
     let spool = Spool::open(&std::env::temp_dir()).map_err(|error| unavailable(&error))?;
-    let numbered = destination.for_job(JobInputs { serial: trial.serial, file: None });
+    let numbered =
+        destination.for_job(JobInputs { serial: trial.serial, counts: trial.counts, ..JobInputs::default() });
     let rows = PreviewedRows::read(trial.pool.as_ref(), destination, &job.scope).await?;
     let (rows_wait, has_other_row_rules, filter) = (rows.waits, rows.has_other_rules, rows.into_filter(&spool));
     let build = |from| {
@@ -215,6 +216,12 @@ pub async fn preview(
         version.rows.queries.keys().map(|name| filter.progress(name)).map(|one| u64::from(one.read - one.taken)).sum()
     });
 
+    if built.single.is_none() && built.members.is_empty() {
+        return Err(OperationError::conflict(
+            "NothingToBuild",
+            Message::new("no row is due, so a run would have no piece"),
+        ));
+    }
     let saved = if built.members.is_empty() { built.single.as_slice() } else { &built.members };
     if options.with_content && saved.iter().map(|one| one.content.bytes()).sum::<u64>() > MOST_CONTENT_MIB << 20 {
         return Err(too_large(&format!("a preview can save at most {MOST_CONTENT_MIB} MiB")));

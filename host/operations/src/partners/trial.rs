@@ -6,6 +6,7 @@ use std::time::Duration;
 use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_plugin::Destination;
+use waybill_rules::counting::Counts;
 use waybill_rules::job::delivery_key::check_delivery_key;
 use waybill_rules::job::model::ClaimedJob;
 use waybill_rules::schedule::Position;
@@ -28,6 +29,7 @@ pub struct TrialRequest {
 pub struct Trial {
     pub(crate) scope: BTreeMap<String, String>,
     pub(super) serial: Option<i64>,
+    pub(super) counts: Counts,
     /// The schedule whose next run this is.
     pub(super) schedule: Option<String>,
     pub(super) key: String,
@@ -58,7 +60,7 @@ impl Trial {
             let text = "No serial number is left for a job of that date. Allow more with `last` or `{serial:N}`.";
             return Err(OperationError::conflict("NoNumberLeft", Message::new(text)));
         }
-        Ok(Self { serial: counter.next, ..trial })
+        Ok(Self { serial: counter.next, counts: counter.counts.0, ..trial })
     }
 
     /// A schedule that is not among the `states` counts as one that is added now.
@@ -85,11 +87,20 @@ impl Trial {
         let mut trial = match (runs.min_by_key(|(run, _)| run.at), &request.schedule) {
             (Some((run, name)), _) => {
                 let scope = serde_json::from_value(run.scope)?;
-                Self { scope, serial: None, schedule: Some(name), key: run.key, at: run.at, pool: None }
+                Self {
+                    scope,
+                    serial: None,
+                    counts: Counts::default(),
+                    schedule: Some(name),
+                    key: run.key,
+                    at: run.at,
+                    pool: None,
+                }
             }
             (None, None) => Self {
                 scope: BTreeMap::new(),
                 serial: None,
+                counts: Counts::default(),
                 schedule: None,
                 key: "preview".to_owned(),
                 at: now,

@@ -35,10 +35,15 @@ fn of_readers(change: &Change<'_>, plan: &mut DestinationPlan) {
         all.iter().all(|other| (&other.reader, &other.name, other.twin) != (&one.reader, &one.name, one.twin))
     };
     for gone in before.iter().filter(|one| lacks(after, one)) {
-        plan.say(Level::Note, "answers_end", format!("{} would no longer be read by {}.", gone.name.as_str(), gone.reader));
+        plan.say(
+            Level::Note,
+            "answers_end",
+            format!("{} would no longer be read by {}.", gone.name.as_str(), gone.reader),
+        );
     }
     if !before.is_empty() && after.len() > before.len() {
-        let sentence = "The kept answers that no reader could read would be tried again, and their refusals would count.";
+        let sentence =
+            "The kept answers that no reader could read would be tried again, and their refusals would count.";
         plan.say(Level::Note, "reader_added", sentence.to_owned());
     }
 }

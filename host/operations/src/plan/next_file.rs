@@ -54,7 +54,8 @@ impl NextFile {
         let listed = |files: &[File]| {
             let each =
                 |one: &File| format!("{} ({}, {})", one.name, counted(one.rows, "row"), counted(one.bytes, "byte"));
-            let more = (files.len() > NAMED_FILES).then(|| format!("and {}", counted((files.len() - NAMED_FILES) as u64, "more file")));
+            let more = (files.len() > NAMED_FILES)
+                .then(|| format!("and {}", counted((files.len() - NAMED_FILES) as u64, "more file")));
             files.iter().take(NAMED_FILES).map(each).chain(more).collect::<Vec<_>>().join(", ")
         };
         let compared = match &self.before {

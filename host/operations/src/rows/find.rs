@@ -89,7 +89,8 @@ pub async fn find(
     let fitting: Vec<_> = all.iter().filter_map(|one| Some((one, keys::typed(&one.row_key, words)?))).collect();
     let mut wanted = Vec::new();
     for (record, key) in &fitting {
-        let values: Vec<_> = record.row_key.iter().zip(key).map(|(column, value)| format!("{column}={value}")).collect();
+        let values: Vec<_> =
+            record.row_key.iter().zip(key).map(|(column, value)| format!("{column}={value}")).collect();
         let digests = keys::digests(record, std::slice::from_ref(key));
         wanted.extend(digests.into_iter().map(|digest| (*record, values.join(", "), digest)));
     }

@@ -35,7 +35,11 @@ pub fn digests_in_file(record: &Record, text: &str) -> Result<HashSet<Uuid>, Ope
 }
 
 /// The keys that were typed or stand in a file, sorted and each once, with their digests.
-pub(crate) fn named_rows(record: &Record, words: &[String], file: Option<&str>) -> Result<Vec<(Key, Uuid)>, OperationError> {
+pub(crate) fn named_rows(
+    record: &Record,
+    words: &[String],
+    file: Option<&str>,
+) -> Result<Vec<(Key, Uuid)>, OperationError> {
     let mut keys = all_typed(&record.row_key, words)?;
     keys.extend(file.map(|text| in_file(&record.row_key, text)).transpose()?.into_iter().flatten());
     keys.sort();

@@ -90,6 +90,9 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
         (answer.released, answer.left_out) = refused::release(pool, JobRef { tenant, id }, decision).await?;
         return Ok(answer);
     }
+    if let Some(job) = job {
+        crate::explain::pieces::refuse_run(&waybill_store::job_conditions(pool, job).await?)?;
+    }
     // The job of a set stands for all its files.
     let mut files = Vec::from_iter(job);
     if let Some(job) = job

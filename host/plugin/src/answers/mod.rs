@@ -69,7 +69,8 @@ impl Bundle {
         Box::pin(async move {
             let (terms, reader) = self.reader(index)?;
             let mut answer = opening::open(terms, destination, fetched, spool).await?;
-            let (mut reports, mut other_kinds, mut time_left) = (0, Vec::new(), Duration::from_secs(terms.read_seconds));
+            let (mut reports, mut other_kinds, mut time_left) =
+                (0, Vec::new(), Duration::from_secs(terms.read_seconds));
             while let Some(report) = answer.next_report().await? {
                 if reports > 0 && findings.send(Vec::new()).await.is_err() {
                     return Err(AnswerError::Host("the findings are no longer recorded".to_owned()));
@@ -77,9 +78,9 @@ impl Bundle {
                 let began = Instant::now();
                 let read = self.run_reader(index, destination, name, report.content, findings.clone(), time_left).await;
                 let is_answer = read.map_err(|error| match (error, report.name) {
-                    (AnswerError::Unreadable(why), Some(file)) => {
-                        AnswerError::Unreadable(format!("nothing in the archive counts, because of its file {file:?}: {why}"))
-                    }
+                    (AnswerError::Unreadable(why), Some(file)) => AnswerError::Unreadable(format!(
+                        "nothing in the archive counts, because of its file {file:?}: {why}"
+                    )),
                     (error, _) => error,
                 })?;
                 other_kinds.extend((!is_answer).then_some(reports));

@@ -114,28 +114,39 @@ impl Layers {
     fn open_messages(&self, mut file: SpoolFile) -> Result<(SpoolFile, Opened), AnswerError> {
         let mut all = Opened::default();
         // An author's sample may be the plain content of an answer.
-        if !envelope::is_openpgp(&start(&file)?) && (self.terms.signed_by.is_none() || self.destination.is_rehearsed()) {
+        if !envelope::is_openpgp(&start(&file)?) && (self.terms.signed_by.is_none() || self.destination.is_rehearsed())
+        {
             return Ok((file, all));
         }
-        let opener = keys::opener(&self.destination, &self.terms).map_err(|error| AnswerError::Unreadable(error.why))?;
+        let opener =
+            keys::opener(&self.destination, &self.terms).map_err(|error| AnswerError::Unreadable(error.why))?;
         for _ in 0..MOST_MESSAGES {
-            let (content, one) = self.write(self.terms.most_bytes(), |output| opener.open(self.input(&file), output))?;
+            let (content, one) =
+                self.write(self.terms.most_bytes(), |output| opener.open(self.input(&file), output))?;
             envelope::require_single_message(self.input(&file))?;
-            all = Opened { was_encrypted: all.was_encrypted || one.was_encrypted, signed_by: all.signed_by.or(one.signed_by) };
+            all = Opened {
+                was_encrypted: all.was_encrypted || one.was_encrypted,
+                signed_by: all.signed_by.or(one.signed_by),
+            };
             if !envelope::is_openpgp(&start(&content)?) {
                 opener.require_signature(&all)?;
                 return Ok((content, all));
             }
             file = content;
         }
-        Err(unreadable("it has more than three OpenPGP messages inside each other; ask the partner to sign and encrypt it once"))
+        Err(unreadable(
+            "it has more than three OpenPGP messages inside each other; ask the partner to sign and encrypt it once",
+        ))
     }
 
     fn hand_over(&self, name: Option<String>, mut content: SpoolFile) -> Result<(), AnswerError> {
         if envelope::is_utf16(&start(&content)?) {
-            content = self.write(self.terms.most_bytes(), |output| envelope::utf16_to_utf8(self.input(&content), output))?.0;
+            content =
+                self.write(self.terms.most_bytes(), |output| envelope::utf16_to_utf8(self.input(&content), output))?.0;
         }
-        self.reports.blocking_send(AnswerReport { name, content }).map_err(|_| AnswerError::Host("the opening was stopped".to_owned()))
+        self.reports
+            .blocking_send(AnswerReport { name, content })
+            .map_err(|_| AnswerError::Host("the opening was stopped".to_owned()))
     }
 
     fn input<'a>(&'a self, file: &'a SpoolFile) -> BufReader<Input<'a>> {

@@ -18,7 +18,7 @@ impl Destination {
         let stays_plain = self.zips() || member.data().is_none();
         settings.retain(|name, _| !(stays_plain && SEALING.contains(&name.as_str())));
         settings.extend(member.options.clone());
-        settings.extend(member.data().map(|data| ("query".to_owned(), data.query.clone())));
+        settings.extend(member.built().map(|data| ("query".to_owned(), data.query.clone())));
         let mut own = Self { settings: settings.into_iter().collect(), is_for_member: true, ..self.clone() };
         if stays_plain && own.setting("recipients").is_none() {
             own.signing_key = None;

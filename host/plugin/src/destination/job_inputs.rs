@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use waybill_rules::counting::Counts;
 use waybill_source::{Rows, SourceError, UploadedRows};
 use waybill_spool::SpoolFile;
 
@@ -11,7 +12,17 @@ use crate::destination::open_query::OpenQuery;
 #[derive(Debug, Clone, Default)]
 pub struct JobInputs {
     pub serial: Option<i64>,
+    pub counts: Counts,
     pub file: Option<SpoolFile>,
+    /// The number of the latest piece that earlier builds of this run have made.
+    pub pieces_before: u32,
+}
+
+impl JobInputs {
+    /// Those of a job without a file, and with no files before it.
+    pub fn numbered(serial: Option<i64>) -> Self {
+        Self { serial, ..Self::default() }
+    }
 }
 
 /// A destination's queries, one of which is answered from the job's file.

@@ -187,9 +187,9 @@ impl Destination {
         &self.version
     }
 
-    /// How its answers are fetched and tied. It is `None` if its bundle has no reader.
-    pub fn answer_rules(&self) -> Option<&AnswerRules> {
-        self.version.answers.as_ref()
+    /// How its answers are fetched and tied, for each reader of its bundle.
+    pub fn answer_rules(&self) -> &[AnswerRules] {
+        &self.version.answers
     }
 
     /// True if whoever may create a job can have bytes of their choice signed.

@@ -93,6 +93,12 @@ impl SpooledQuery {
         }
     }
 
+    /// The names of the columns. There are none until a builder has opened the query.
+    pub async fn columns(&self) -> Vec<String> {
+        let state = self.state.lock().await;
+        state.run.iter().flat_map(|run| run.rows.columns()).map(|column| column.name.clone()).collect()
+    }
+
     pub async fn forget_before(&self, row: u64) {
         self.state.lock().await.batches.retain(|batch| batch.rows.end > row);
     }

@@ -252,7 +252,8 @@ fn load_bundle(
             })
         })
         .transpose()?;
-    let readers = readers.into_iter().map(|read| shared.link_reader(read, name, compiling)).collect::<Result<_, _>>()?;
+    let readers =
+        readers.into_iter().map(|read| shared.link_reader(read, name, compiling)).collect::<Result<_, _>>()?;
     let bundle = Bundle {
         directory: name.to_owned(),
         partner: manifest.partner.clone(),

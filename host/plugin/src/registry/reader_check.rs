@@ -56,7 +56,11 @@ async fn check_one(bundle: &mut Bundle, index: usize, texts: &DocumentTexts) -> 
     let (_, of_reader) = called.await.map_err(|error| {
         let what = if let CallError::Failed { text, .. } = error { text } else { error.to_string() };
         let named = terms.options.keys().filter_map(|name| Some((what.find(&format!("{name:?}"))?, name.as_str())));
-        texts.answers_fault(index, &["options", named.min().map_or("", |(_, name)| name)], format!("for the reader, {what}"))
+        texts.answers_fault(
+            index,
+            &["options", named.min().map_or("", |(_, name)| name)],
+            format!("for the reader, {what}"),
+        )
     })?;
     let meanings = Meanings::join(of_reader, &terms.meanings).map_err(|what| texts.answers_fault(index, &[], what))?;
     let meanings = meanings.with_notices(terms.notices.clone());

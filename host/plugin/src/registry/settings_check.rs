@@ -140,7 +140,7 @@ impl Bundle {
 
     /// The declarations of a member's builder. A list has none.
     fn declarations_of(&self, member: &Member) -> Option<&Declarations> {
-        Some(&self.prepared.member_builders.get(&member.data()?.builder.file)?.declarations)
+        Some(&self.prepared.member_builders.get(&member.built()?.builder.file)?.declarations)
     }
 
     /// A sentence for each plugin whose settings cannot be checked, or that should be built again.
@@ -212,7 +212,7 @@ async fn try_member(bundle: &Bundle, destination: &Destination, member: &Member)
     own.part = member.name.has("part").then_some(1);
     check_zip_entry(&own)?;
     require(&own, Bundle::must_encrypt_member(member, &own, destination.zips()).then_some("recipients").into_iter())?;
-    let Some(builder) = member.data().and_then(|data| bundle.prepared.member_builders.get(&data.builder.file)) else {
+    let Some(builder) = member.built().and_then(|data| bundle.prepared.member_builders.get(&data.builder.file)) else {
         return Ok(());
     };
     for (name, value) in own.settings.iter().filter(|(name, _)| builder.declarations.knows(name)) {
@@ -241,8 +241,7 @@ async fn try_plugin(
     plugin: Arc<dyn Configurable>,
     destination: &Destination,
 ) -> Result<(), SettingFault> {
-    let numbered = destination
-        .for_job(JobInputs { serial: destination.rules.serial.map(|serial| serial.first.into()), file: None });
+    let numbered = destination.for_job(JobInputs::numbered(destination.rules.serial.map(|serial| serial.first.into())));
     let job = plugin_job(&numbered, &sample_job(destination)).map_err(|error| (String::new(), error.to_string()))?;
     let called = run(store(bundle, "check"), BOUNDS, |mut store| async move {
         let answer = plugin.check(&mut store, &job).await;

@@ -6,6 +6,7 @@ use super::SetBuild;
 use crate::destination::Destination;
 use crate::destination::sealing::seal_archive;
 use crate::outgoing_file::OutgoingFile;
+use crate::row_labels::Reference;
 use crate::sandbox::call_error::CallError;
 
 pub(super) async fn pack(
@@ -28,12 +29,18 @@ pub(super) async fn pack(
     } else {
         file.clone()
     };
+    let has_several_tables = members.iter().filter(|one| one.rows.is_some()).count() > 1;
+    let mut of_rows: Vec<_> = members.iter().flat_map(OutgoingFile::row_labels).collect();
+    for labels in &mut of_rows {
+        labels.has_only_words = has_several_tables;
+    }
     Ok(OutgoingFile {
         name,
         member: None,
         part: None,
+        piece: None,
         rows_read: None,
-        reference: members.iter().find_map(|one| one.reference.clone()),
+        reference: Reference { of_file: members.iter().find_map(|one| one.reference.of_file.clone()), of_rows },
         file,
         content,
         content_bytes: members.iter().map(|one| one.content_bytes).sum(),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use md5::Digest as _;
 use serde_json::json;
-use waybill_source::{FileRows, Rows, SourceError};
 use waybill_bundle::{FileList, Member, TextTemplate};
+use waybill_source::{FileRows, Rows, SourceError};
 use waybill_spool::{SpoolError, SpoolFile};
 
 use super::{SetBuild, invalid};
@@ -83,7 +83,11 @@ impl ListedFiles {
 }
 
 impl OpenQuery for ListedFiles {
-    fn open<'a>(&'a self, query: &'a str, _: &'a [(String, String)]) -> BoxFuture<'a, Result<Box<dyn Rows>, SourceError>> {
+    fn open<'a>(
+        &'a self,
+        query: &'a str,
+        _: &'a [(String, String)],
+    ) -> BoxFuture<'a, Result<Box<dyn Rows>, SourceError>> {
         Box::pin(async move {
             if query != "files" {
                 return Err(SourceError::UnknownQuery {

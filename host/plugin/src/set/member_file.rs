@@ -6,11 +6,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use futures::future::BoxFuture;
 use waybill_bundle::DataMember;
 use waybill_envelope::FileLabel;
+use waybill_rules::job::model::ClaimedJob;
 use waybill_source::{Rows, SourceError};
 use waybill_spool::{Draft, SpoolFile};
 
 use super::SetBuild;
 use crate::destination::Destination;
+use crate::destination::job_inputs::JobInputs;
 use crate::destination::open_query::OpenQuery;
 use crate::destination::sealing::{Origin, seal};
 use crate::outgoing_file::OutgoingFile;
@@ -26,11 +28,14 @@ impl SetBuild<'_> {
         name: &str,
         limit_bytes: u64,
     ) -> Result<OutgoingFile, CallError> {
+        let destination = &destination.for_job(JobInputs { counts: self.counts, ..destination.inputs.clone() });
         let builder = self.bundle.builder_of(data, self.source_wait.clone())?;
         let (origin, draft) = (builder.origin(), self.draft(limit_bytes)?);
+        // A piece has a key of its own.
+        let job = ClaimedJob { delivery_key: self.values.key.clone(), ..self.job.clone() };
         let noting = Arc::new(NotingQueries { source, opened: Mutex::default() });
         let (built, reference) =
-            self.bundle.run_builder(builder, destination, self.job, noting.clone(), draft, &self.stop).await?;
+            self.bundle.run_builder(builder, destination, &job, noting.clone(), draft, &self.stop).await?;
         self.handed = built.handed;
         let file = self.sealed(destination, built.file, name, origin, Some(built.rows)).await?;
         let opened = noting.opened.lock().unwrap_or_else(PoisonError::into_inner);

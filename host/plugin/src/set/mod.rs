@@ -6,6 +6,7 @@
 mod archive;
 mod list;
 mod member_file;
+mod pieces;
 mod split;
 
 use std::collections::{BTreeMap, HashMap};
@@ -15,6 +16,7 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use waybill_bundle::{JobValues, MOST_FILES, Member, MemberContent};
+use waybill_rules::counting::Counts;
 use waybill_rules::job::model::ClaimedJob;
 use waybill_rules::job::names::{Parts, check_name, fold_name};
 use waybill_spool::Spool;
@@ -50,6 +52,10 @@ struct SetBuild<'a> {
     bundle: &'a Bundle,
     job: &'a ClaimedJob,
     values: JobValues,
+    /// What the rows of the piece that is being built have in common.
+    value: Option<String>,
+    /// Those of the next file.
+    counts: Counts,
     spool: &'a Spool,
     options: SetOptions,
     is_archive: bool,
@@ -89,6 +95,8 @@ pub fn build_set<'a>(
                 serial: destination.inputs.serial,
                 times_and_parameters: destination.placeholder_values(job.created_at, &job.scope),
             },
+            counts: destination.inputs.counts,
+            value: None,
             spool,
             options,
             is_archive: destination.zips(),
@@ -118,10 +126,14 @@ impl<'a> SetBuild<'a> {
         let snapshot = destination.source.snapshot_with(self.spool).unwrap_or_else(|| Arc::clone(&destination.source));
         for (member, data) in members.iter().filter_map(|member| Some((member, member.data()?))) {
             let own = destination.for_member(member).with_source(Arc::clone(&snapshot));
-            let files = self.limits().apply(Box::pin(split::files(self, member, data, own))).await;
+            let files = match data.split.as_ref().filter(|split| split.makes_pieces) {
+                Some(split) => self.limits().apply(Box::pin(pieces::files(self, member, (data, split), own))).await,
+                None => self.limits().apply(Box::pin(split::files(self, member, data, own))).await,
+            };
             data_files.extend(files.map_err(|error| self.about_member(member, error))?);
         }
         drop(snapshot);
+        self.counts = destination.inputs.counts;
         let (mut before, mut after) = (Vec::new(), Vec::new());
         let mut lists = &mut before;
         for member in members {
@@ -139,10 +151,12 @@ impl<'a> SetBuild<'a> {
 
     /// Makes the name of a member's next file, and refuses one that cannot be used.
     fn take_name(&mut self, member: &'a Member, part: Option<u32>) -> Result<String, CallError> {
-        let name = member.name.fill(&self.values, &[("part", part.unwrap_or(1).to_string())]).map_err(invalid)?;
+        self.values.times_and_parameters.day_serial = self.values.serial.map(|_| self.counts.day_serial);
+        let own = [("part", part.unwrap_or(1).to_string()), ("value", self.value.clone().unwrap_or_default())];
+        let name = member.name.fill(&self.values, &own).map_err(invalid)?;
         check_name(&name).map_err(|error| invalid(error.to_string()))?;
         let pattern = &self.bundle.manifest.names.final_name;
-        if !self.is_archive && !pattern.matches(&name, Parts { key: &self.job.delivery_key, ..Parts::default() }) {
+        if !self.is_archive && !pattern.matches(&name, Parts { key: &self.values.key, ..Parts::default() }) {
             return Err(invalid(format!("the name {name} does not match names.final of partner.toml, {pattern}")));
         }
         match self.names.insert(fold_name(&name), member.name.as_str()) {
@@ -156,6 +170,10 @@ impl<'a> SetBuild<'a> {
     /// Counts a file as one of the set.
     fn accept(&mut self, member: &Member, part: Option<u32>, name: String, mut file: OutgoingFile) -> OutgoingFile {
         self.bytes_left = self.bytes_left.saturating_sub(file.file.bytes().max(file.content.bytes()));
+        if let Some(next) = file.rows.map(|rows| self.counts.after(rows)) {
+            // An archive is one file of its day.
+            self.counts = if self.is_archive { Counts { day_serial: self.counts.day_serial, ..next } } else { next };
+        }
         if !self.options.keeps_content {
             file.content = file.file.clone();
         }

@@ -72,7 +72,9 @@ pub(super) async fn files<'a>(
         let is_plain = file.content.sha256() == file.file.sha256();
         let content = if is_plain { sealed } else { pack.pack(&file.content).await.map_err(of_host)? };
         let labels = match file.reference.of_rows.first_mut() {
-            Some(labels) => Some(pack.pack(&std::mem::replace(&mut labels.file, nothing.clone())).await.map_err(of_host)?),
+            Some(labels) => {
+                Some(pack.pack(&std::mem::replace(&mut labels.file, nothing.clone())).await.map_err(of_host)?)
+            }
             None => None,
         };
         files.push((OutgoingFile { file: nothing.clone(), content: nothing.clone(), ..file }, sealed, content, labels));
@@ -130,9 +132,13 @@ async fn groups(query: &SpooledQuery, columns: &[String], column: &str) -> Resul
                 return fault(&format!("{why}, so it cannot name a file; correct it at the source or in the query"));
             } else if let Some(first) = first_rows.insert(fold_name(value), row) {
                 return fault(&if groups.iter().any(|(other, _)| other == value) {
-                    format!("is that of row {first}, and other values lie between them; begin the query's ORDER BY with {column}")
+                    format!(
+                        "is that of row {first}, and other values lie between them; begin the query's ORDER BY with {column}"
+                    )
                 } else {
-                    format!("differs from that of row {first} only in letter case, so their files could get one name; make them differ, or make them equal with upper()")
+                    format!(
+                        "differs from that of row {first} only in letter case, so their files could get one name; make them differ, or make them equal with upper()"
+                    )
                 });
             } else if groups.len() == MOST_PIECES {
                 return Err(too_many());
@@ -156,7 +162,9 @@ fn unfit_for_a_name(value: &str) -> Option<String> {
 }
 
 fn too_many() -> CallError {
-    invalid(format!("the run would have more than {MOST_PIECES} pieces; select fewer rows, or cap them with `max_rows`"))
+    invalid(format!(
+        "the run would have more than {MOST_PIECES} pieces; select fewer rows, or cap them with `max_rows`"
+    ))
 }
 
 fn of_host(error: impl std::error::Error) -> CallError {

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use waybill_bundle::{DataMember, MOST_FILES, Member, Split};
+use waybill_bundle::{DataMember, MOST_FILES, Member};
 
 use super::{SetBuild, invalid};
 use crate::bundle::{Bundle, has_recipients};
@@ -25,7 +25,7 @@ pub(super) async fn files<'a>(
         has_recipients(&destination)?;
     }
     let source = Arc::clone(&destination.source);
-    let Some(split) = data.split else {
+    let Some(split) = &data.split else {
         let name = build.take_name(member, None)?;
         let file = build.data_file(data, &destination, source, &name, u64::MAX).await?;
         return Ok(vec![build.accept(member, None, name, file)]);
@@ -37,10 +37,7 @@ pub(super) async fn files<'a>(
         destination.part = Some(number);
         let name = build.take_name(member, Some(number))?;
         let part = Part { data, destination: &destination, query: &query, name: &name, first_row };
-        let built = match split {
-            Split::Rows(rows) => part.with_rows(build, rows, u64::MAX).await,
-            Split::Bytes(bytes) => part.within_bytes(build, bytes, guess).await,
-        };
+        let built = part.within(build, split.rows.unwrap_or(u64::MAX), split.bytes, guess).await;
         let subject = format!("part {number}, which begins at row {} of the query", first_row + 1);
         let BuiltPart { mut file, rows, is_last } = built.map_err(|error| error.about(&subject))?;
         file.rows_read.get_or_insert_default().insert(data.query.clone(), first_row..first_row + rows);
@@ -50,10 +47,7 @@ pub(super) async fn files<'a>(
         }
         (first_row, guess) = (first_row + rows, rows);
         query.forget_before(first_row).await;
-        let needed = match split {
-            Split::Rows(most) => (query.rows_at_least(0).await? - first_row).div_ceil(most),
-            Split::Bytes(_) => 1,
-        };
+        let needed = (query.rows_at_least(0).await? - first_row).div_ceil(split.rows.unwrap_or(u64::MAX));
         if needed > build.spare_files as u64 {
             return Err(invalid(format!(
                 "the set would have more than {MOST_FILES} files; raise the number in `split`, or select fewer rows"
@@ -63,20 +57,20 @@ pub(super) async fn files<'a>(
     }
 }
 
-struct Part<'a> {
-    data: &'a DataMember,
-    destination: &'a Destination,
-    query: &'a SpooledQuery,
-    name: &'a str,
+pub(super) struct Part<'a> {
+    pub data: &'a DataMember,
+    pub destination: &'a Destination,
+    pub query: &'a SpooledQuery,
+    pub name: &'a str,
     /// Counted from 0.
-    first_row: u64,
+    pub first_row: u64,
 }
 
-struct BuiltPart {
-    file: OutgoingFile,
+pub(super) struct BuiltPart {
+    pub file: OutgoingFile,
     /// How many rows of the query it has used up.
-    rows: u64,
-    is_last: bool,
+    pub rows: u64,
+    pub is_last: bool,
 }
 
 impl Part<'_> {
@@ -91,18 +85,28 @@ impl Part<'_> {
 
     /// Builds the part with other numbers of rows until it fits and is nearly full. Only the file that leaves tells its
     /// size. The rows of the previous part are the first guess, which is usually right.
-    async fn within_bytes(&self, build: &mut SetBuild<'_>, most: u64, guess: u64) -> Result<BuiltPart, CallError> {
+    pub async fn within(
+        &self,
+        build: &mut SetBuild<'_>,
+        most_rows: u64,
+        most_bytes: Option<u64>,
+        guess: u64,
+    ) -> Result<BuiltPart, CallError> {
+        let Some(most) = most_bytes else { return self.with_rows(build, most_rows, u64::MAX).await };
         // An attempt that is far too large is given up early. Compression may still make it fit, so it gets more room.
         let room = most.saturating_mul(if self.destination.compresses() { 64 } else { 2 });
         let (mut search, mut rows, mut best) = (RowSearch::new(most), guess, None);
         loop {
             let bytes = match self.with_rows(build, rows, if rows == 1 { u64::MAX } else { room }).await {
-                Ok(part) if part.file.file.bytes() <= most && part.is_last => return Ok(part),
+                Ok(part) if part.file.file.bytes() <= most && (part.is_last || part.rows == most_rows) => {
+                    return Ok(part);
+                }
                 Ok(part) if part.file.file.bytes() <= most => Some(best.insert(part).file.file.bytes()),
                 Ok(part) if part.rows <= 1 => {
                     let (bytes, with) = (part.file.file.bytes(), if part.rows == 0 { "no" } else { "only that" });
+                    let key = if build.bundle.manifest.pieces().is_some() { "pieces" } else { "split" };
                     return Err(invalid(format!(
-                        "with {with} row the file has {bytes} bytes, and `split` allows {most}; raise that number"
+                        "with {with} row the file has {bytes} bytes, and `{key}` allows {most}; raise that number"
                     )));
                 }
                 Ok(part) => {
@@ -113,7 +117,7 @@ impl Part<'_> {
                 Err(error) => return Err(error),
             };
             match search.next(rows, bytes) {
-                Some(next) => rows = next,
+                Some(next) => rows = next.min(most_rows),
                 None => return best.ok_or_else(|| CallError::host("no number of rows fits into the part")),
             }
         }

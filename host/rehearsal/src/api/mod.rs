@@ -15,12 +15,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 use toml::de::DeTable;
 use uuid::Uuid;
-use waybill_rules::job::model::ClaimedJob;
 use waybill_attempt::{self as attempt, AttemptContext, AttemptRecord, SharedResources, StopSignal};
 use waybill_remote::{
     self as remote, Account, ConnectError, Names, ScratchNames, Session, SessionCache, SessionLimits,
 };
 use waybill_rules::api::ApiTerms;
+use waybill_rules::job::model::ClaimedJob;
 use waybill_rules::job::verdict::Conclusion;
 use waybill_simulated::http::HttpServer;
 
@@ -81,7 +81,12 @@ pub(super) async fn deliver_all(
     Ok(all)
 }
 
-async fn partner(runner: &CaseRunner, terms: &ApiTerms, file: &KeptBytes, fault: ApiFault) -> Result<Arc<Partner>, RehearsalError> {
+async fn partner(
+    runner: &CaseRunner,
+    terms: &ApiTerms,
+    file: &KeptBytes,
+    fault: ApiFault,
+) -> Result<Arc<Partner>, RehearsalError> {
     Ok(Arc::new(Partner {
         terms: terms.clone(),
         replies: runner.case.replies.clone(),
@@ -101,7 +106,10 @@ async fn compare_requests(
 ) -> Result<Check, RehearsalError> {
     let path = &runner.case.requests;
     if !bless && !path.exists() {
-        let says = format!("the requests are not checked; --bless writes them to tests/golden/{}.requests for you to review", runner.case.name);
+        let says = format!(
+            "the requests are not checked; --bless writes them to tests/golden/{}.requests for you to review",
+            runner.case.name
+        );
         return Ok(Check::good("warning", says));
     }
     let mut runs = [String::new(), String::new()];
@@ -118,7 +126,12 @@ async fn compare_requests(
     golden::compare("requests", "what was sent", path, sent.as_bytes(), bless)
 }
 
-async fn deliver(runner: &CaseRunner, file: &KeptBytes, partner: &Arc<Partner>, attempt_id: Uuid) -> Result<Run, RehearsalError> {
+async fn deliver(
+    runner: &CaseRunner,
+    file: &KeptBytes,
+    partner: &Arc<Partner>,
+    attempt_id: Uuid,
+) -> Result<Run, RehearsalError> {
     let (began, manifest, place) = (Instant::now(), &runner.bundle.manifest, partner.fault.place);
     let (job, expected) = (ClaimedJob { attempt: attempt_id, ..runner.job_sending(&file.name) }, file.facts());
     let unnamed = |error: waybill_rules::job::names::NameError| RehearsalError::Names { why: error.to_string() };

@@ -74,7 +74,9 @@ impl Partner {
             };
             let RouteReply { status, headers, body } = self.replies.get(name).cloned().unwrap_or_default();
             let reply = Reply { status: status.unwrap_or(200), headers: headers.into_iter().collect(), body };
-            self.meet(mishap, request, &mut log, |_| with_kept_fields(reply, self.replies.contains_key(name), route, &self.terms, host))
+            self.meet(mishap, request, &mut log, |_| {
+                with_kept_fields(reply, self.replies.contains_key(name), route, &self.terms, host)
+            })
         } else {
             Some(Reply::new(404, "there is no such route"))
         }

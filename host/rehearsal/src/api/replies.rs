@@ -23,7 +23,13 @@ pub(super) fn presigned_target(field: &str) -> String {
 }
 
 /// Puts a value at each place of `keep`. In a case's own reply, it only lets presigned addresses lead to `host`.
-pub(super) fn with_kept_fields(mut reply: Reply, is_own: bool, route: &PartnerRoute, terms: &ApiTerms, host: &str) -> Reply {
+pub(super) fn with_kept_fields(
+    mut reply: Reply,
+    is_own: bool,
+    route: &PartnerRoute,
+    terms: &ApiTerms,
+    host: &str,
+) -> Reply {
     for (name, place) in &route.keep {
         if terms.is_address(name) && (!is_own || has(&reply, place)) {
             put(&mut reply, place, &format!("http://{host}{}", presigned_target(name)));

@@ -31,7 +31,8 @@ pub(super) fn of(requests: &[(String, Request)], file: &[u8], sha256: Sha256, at
 
 fn one(route: &str, request: &Request, file: &[u8]) -> String {
     let mut text = format!("### {route}\n{} {}\n", request.method, request.target);
-    let mut headers: Vec<_> = request.headers.iter().filter(|(name, _)| !OMITTED_HEADERS.contains(&name.as_str())).collect();
+    let mut headers: Vec<_> =
+        request.headers.iter().filter(|(name, _)| !OMITTED_HEADERS.contains(&name.as_str())).collect();
     headers.sort();
     for (name, value) in headers {
         let _ = writeln!(text, "{name}: {value}");
@@ -62,7 +63,11 @@ pub(super) fn common(first: &str, second: &str) -> String {
         if words(line).count() != words(other).count() {
             return format!("{VARIES}\n");
         }
-        words(line).zip(words(other)).map(|(one, other)| if one == other { one } else { VARIES }).chain(["\n"]).collect()
+        words(line)
+            .zip(words(other))
+            .map(|(one, other)| if one == other { one } else { VARIES })
+            .chain(["\n"])
+            .collect()
     };
     first.lines().map(line).collect()
 }
@@ -70,7 +75,8 @@ pub(super) fn common(first: &str, second: &str) -> String {
 /// Cuts a text into its values and the signs between them.
 fn words(text: &str) -> impl Iterator<Item = &str> {
     let is_sign = |one: char| one.is_whitespace() || "\"',:;=&?<>{}[]\\".contains(one);
-    text.split_inclusive(is_sign).flat_map(move |piece| <[&str; 2]>::from(piece.split_at(piece.trim_end_matches(is_sign).len())))
+    text.split_inclusive(is_sign)
+        .flat_map(move |piece| <[&str; 2]>::from(piece.split_at(piece.trim_end_matches(is_sign).len())))
 }
 
 #[cfg(test)]

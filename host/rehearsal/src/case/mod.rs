@@ -104,6 +104,8 @@ pub(super) struct Case {
     pub server: Server,
     /// By the name of a route.
     pub replies: BTreeMap<String, RouteReply>,
+    /// The golden file of the requests to an API. It need not exist.
+    pub requests: PathBuf,
     pub expects: Expects,
 }
 
@@ -374,6 +376,7 @@ fn read(tests: &Path, path: &Path) -> Result<Case, CaseFault> {
     let (last, ready) = (content(&written.last)?, content(&written.file)?);
     Ok(Case {
         name: path.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
+        requests: tests.join("golden").join(&file).with_extension("requests"),
         key_line: line_at(&text, written.key.span().start),
         key: written.key.into_inner(),
         created_at,
@@ -382,7 +385,7 @@ fn read(tests: &Path, path: &Path) -> Result<Case, CaseFault> {
         file: ready.map(Arc::from),
         repeatable: written.repeatable,
         compute_limit: written.compute_seconds.map(|seconds| Duration::from_secs(seconds.get().into())),
-        inputs: waybill_plugin::JobInputs { serial: Some(written.serial.unwrap_or(1).into()), file: None },
+        inputs: waybill_plugin::JobInputs::numbered(Some(written.serial.unwrap_or(1).into())),
         time_zone: written.time_zone,
         calendar,
         scope: serde_json::Value::Object(scope),

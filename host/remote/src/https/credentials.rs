@@ -65,8 +65,10 @@ type CurrentToken = Arc<Mutex<Option<(String, Instant)>>>;
 /// A client with another secret gets no token that the earlier secret has earned.
 fn current_token(client: &OAuthClient, terms: &TokenTerms, secret: &str) -> CurrentToken {
     static TOKENS: std::sync::Mutex<BTreeMap<Vec<u8>, CurrentToken>> = std::sync::Mutex::new(BTreeMap::new());
-    let identity =
-        Sha256::digest(format!("{:?}", (&client.url, &client.id, &client.scope, client.secret_in_body, &terms.fields, &terms.headers, secret)));
+    let identity = Sha256::digest(format!(
+        "{:?}",
+        (&client.url, &client.id, &client.scope, client.secret_in_body, &terms.fields, &terms.headers, secret)
+    ));
     Arc::clone(TOKENS.lock().unwrap_or_else(PoisonError::into_inner).entry(identity.to_vec()).or_default())
 }
 

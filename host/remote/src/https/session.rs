@@ -52,12 +52,21 @@ impl Session {
             });
         };
         if let Some(route) = routes.presigned().next().filter(|_| account.presigned_origins.is_empty()) {
-            let why = format!("{} goes to an address that the API names; list its origin under `presigned_origins` in destinations.toml", route.request);
+            let why = format!(
+                "{} goes to an address that the API names; list its origin under `presigned_origins` in destinations.toml",
+                route.request
+            );
             return Err(ConnectError::Protocol { server, why });
         }
         let client = Client::new(account, &account.url, "url", *limits)?;
-        let transport =
-            HttpsTransport { account: account.clone(), limits: *limits, client, credentials: Credentials::of(account, *limits)?, routes, pace: OnceLock::new() };
+        let transport = HttpsTransport {
+            account: account.clone(),
+            limits: *limits,
+            client,
+            credentials: Credentials::of(account, *limits)?,
+            routes,
+            pace: OnceLock::new(),
+        };
         transport.probe().await.map_err(|failure| match failure {
             NoReply::Misconfigured(why) => ConnectError::Protocol { server, why },
             NoReply::Unreachable(why) | NoReply::Interrupted(why) => ConnectError::Unreachable { server, why },
@@ -112,7 +121,8 @@ impl HttpsTransport {
             return Ok(());
         };
         let key = made_up_key();
-        let reply = self.send(status_call(route, &key, &key, &made_up_ids(&self.routes, &key)).map_err(unusable)?).await?;
+        let reply =
+            self.send(status_call(route, &key, &key, &made_up_ids(&self.routes, &key)).map_err(unusable)?).await?;
         let answered = format!("it answered {} with {}", route.request, reply.status_in_words());
         let advice = match reply.status {
             // A made-up id does not have the form of theirs, and is not ours to see.
@@ -140,10 +150,14 @@ fn status_call(route: &PartnerRoute, name: &str, key: &str, ids: &ReplyFields) -
 /// Our credentials follow a link only below `url`.
 fn target_of_link(url: &Url, link: &str) -> Result<String, RemoteError> {
     let whole = if link.starts_with('/') { format!("{}{link}", url.origin) } else { link.to_owned() };
-    let linked = Url::parse(&whole.replace('[', "%5B").replace(']', "%5D")).ok().filter(|linked| linked.origin == url.origin);
-    let target = linked.as_ref().and_then(|linked| linked.path.strip_prefix(&url.path)).filter(|rest| rest.starts_with('/'));
+    let linked =
+        Url::parse(&whole.replace('[', "%5B").replace(']', "%5D")).ok().filter(|linked| linked.origin == url.origin);
+    let target =
+        linked.as_ref().and_then(|linked| linked.path.strip_prefix(&url.path)).filter(|rest| rest.starts_with('/'));
     target.map(str::to_owned).ok_or_else(|| {
-        RemoteError::forbidden(format!("`next_page` names no address below {url}; if it is a cursor, put {{cursor}} into the route"))
+        RemoteError::forbidden(format!(
+            "`next_page` names no address below {url}; if it is a cursor, put {{cursor}} into the route"
+        ))
     })
 }
 

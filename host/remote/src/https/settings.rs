@@ -92,8 +92,19 @@ impl Settings for WrittenApi {
             return Err(SettingFault::new("url", "a proxy and a client certificate need a `url` with `https://`"));
         }
         let origins: Result<_, _> = self.presigned_origins.iter().map(|origin| StoreAddress::parse(origin)).collect();
-        let presigned_origins = origins.map_err(|what| SettingFault::new("presigned_origins", format!("each of `presigned_origins` {what}")))?;
-        Ok(Arc::new(ApiAccount { url, login, token_terms, second_token, client_certificate, ca_file, proxy, presigned_origins, routes: None }))
+        let presigned_origins = origins
+            .map_err(|what| SettingFault::new("presigned_origins", format!("each of `presigned_origins` {what}")))?;
+        Ok(Arc::new(ApiAccount {
+            url,
+            login,
+            token_terms,
+            second_token,
+            client_certificate,
+            ca_file,
+            proxy,
+            presigned_origins,
+            routes: None,
+        }))
     }
 }
 
@@ -124,7 +135,10 @@ impl WrittenApi {
 
     fn oauth(&self, bundle: &Path) -> Result<Option<ApiLogin>, SettingFault> {
         let secret = WrittenSecret::new(self.oauth_secret_file.as_deref(), self.oauth_secret_env.as_deref());
-        let has_options = self.oauth_scope.is_some() || self.oauth_secret_in_body.is_some() || !self.oauth_fields.is_empty() || !self.oauth_headers.is_empty();
+        let has_options = self.oauth_scope.is_some()
+            || self.oauth_secret_in_body.is_some()
+            || !self.oauth_fields.is_empty()
+            || !self.oauth_headers.is_empty();
         match (&self.oauth_url, self.oauth_client.as_deref(), secret.password("oauth_secret", bundle)?) {
             (None, None, None) if !has_options => Ok(None),
             (Some(address), id @ Some(_), Some(secret)) => Ok(Some(ApiLogin::OAuth(OAuthClient {
@@ -170,9 +184,10 @@ impl WrittenApi {
         let first_header = self.token_header.as_deref().unwrap_or("authorization");
         match (&self.second_token_header, token.password("second_token", bundle)?) {
             (None, None) => Ok(None),
-            (Some(_), Some(_)) if !has_login => {
-                Err(SettingFault::new(KEY, "this is the only secret header, so set `token_header` and token_file instead"))
-            }
+            (Some(_), Some(_)) if !has_login => Err(SettingFault::new(
+                KEY,
+                "this is the only secret header, so set `token_header` and token_file instead",
+            )),
             (Some(name), Some(_)) if name.eq_ignore_ascii_case(first_header) => {
                 Err(SettingFault::new(KEY, "the login uses this header already; name another"))
             }

@@ -150,7 +150,14 @@ impl Call {
     /// A request without headers and without a body.
     pub(crate) fn bare(method: &str, target: String) -> Result<Self, RemoteError> {
         let method = Method::from_bytes(method.as_bytes()).map_err(|error| invalid(error.to_string()))?;
-        Ok(Self { method, target, headers: HeaderMap::new(), body: Vec::new(), reach: Reach::Route, most_reply_bytes: MAX_BODY_BYTES })
+        Ok(Self {
+            method,
+            target,
+            headers: HeaderMap::new(),
+            body: Vec::new(),
+            reach: Reach::Route,
+            most_reply_bytes: MAX_BODY_BYTES,
+        })
     }
 
     /// A copy of a request that only reads, and so can be repeated.
@@ -212,7 +219,12 @@ fn in_body(media_type: &str, value: &str) -> String {
         let quoted = serde_json::Value::from(value).to_string();
         quoted.get(1..quoted.len() - 1).unwrap_or_default().to_owned()
     } else if media_type.contains("xml") {
-        value.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;").replace('\'', "&apos;")
+        value
+            .replace('&', "&amp;")
+            .replace('<', "&lt;")
+            .replace('>', "&gt;")
+            .replace('"', "&quot;")
+            .replace('\'', "&apos;")
     } else if media_type.contains("urlencoded") {
         escaped(value)
     } else {

@@ -47,7 +47,11 @@ impl<'a> FieldReader<'a> {
             let mut value = text.as_str();
             if !terms.is_address(name) {
                 if header_of(place).is_some_and(|header| header.to_ascii_lowercase().ends_with("location")) {
-                    value = value.split('?').next().and_then(|path| path.trim_end_matches('/').rsplit('/').next()).unwrap_or_default();
+                    value = value
+                        .split('?')
+                        .next()
+                        .and_then(|path| path.trim_end_matches('/').rsplit('/').next())
+                        .unwrap_or_default();
                 }
                 if value.is_empty() || value.len() > MAX_ARGUMENT_BYTES || value.contains(char::is_control) {
                     return Err(format!("has no single line of up to {MAX_ARGUMENT_BYTES} bytes at {place:?}"));

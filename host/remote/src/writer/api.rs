@@ -73,7 +73,8 @@ impl Writer {
     async fn commit_only(&self, request: ApiRequest) -> Result<ApiReply, RemoteError> {
         let (routes, parts, carries_file) = (self.routes()?, &self.inner.parts, request.carries_file());
         // Of two arguments with one name, the first is sent.
-        let arguments = request.arguments.iter().rev().filter(|(name, _)| routes.keeps_argument(name)).cloned().collect();
+        let arguments =
+            request.arguments.iter().rev().filter(|(name, _)| routes.keeps_argument(name)).cloned().collect();
         // After the fence, losing the job does not stop the request.
         let visibility = UploadVisibility::AtTheEnd { not_after: parts.times.not_after };
         let mut call = self.inner.compose(&routes.commit, request, CancellationToken::new(), visibility)?;

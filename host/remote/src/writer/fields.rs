@@ -32,7 +32,12 @@ impl Inner {
     }
 
     /// Takes the route's fields from an accepted reply. After an error, none of them is known.
-    pub(super) async fn keep_from(&self, terms: &ApiTerms, route: &PartnerRoute, reply: &ApiReply) -> Result<(), String> {
+    pub(super) async fn keep_from(
+        &self,
+        terms: &ApiTerms,
+        route: &PartnerRoute,
+        reply: &ApiReply,
+    ) -> Result<(), String> {
         let got = format!("{} got {}", route.request, reply.status_in_words());
         let fields = FieldReader::new(reply).kept(terms, route).map_err(|what| {
             let why = format!("{got}, but the reply {what}");

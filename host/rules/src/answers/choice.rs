@@ -13,22 +13,38 @@ pub fn readers_to_try<'a>(
 }
 
 /// What the readers that have tried a file so far have made of it.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct ReaderChoice {
+    readers: usize,
     tries: usize,
+    /// The first reader to which the file was an answer without findings.
+    found_nothing: Option<usize>,
     /// Each reader that could not read it, and why.
     failures: Vec<(String, String)>,
 }
 
 impl ReaderChoice {
+    pub const fn among(readers: usize) -> Self {
+        Self { readers, tries: 0, found_nothing: None, failures: Vec::new() }
+    }
+
+    /// The position of the reader that tries next. One that has found nothing gets the file again after all others.
+    pub const fn next_reader(&self) -> Option<usize> {
+        if self.tries < self.readers { Some(self.tries) } else { self.found_nothing }
+    }
+
     /// Notes whether a reader took the file for an answer, or why it failed. Returns true if the file is this reader's.
     ///
     /// A lenient reader must not hide another's failure. So a file belongs to the reader that has found something in it,
     /// even if that then fails, and after a failure an answer without findings counts for nothing.
     pub fn takes(&mut self, reader: &str, is_answer: Result<bool, &str>, has_findings: bool) -> bool {
         self.tries += 1;
-        if has_findings || (is_answer == Ok(true) && self.failures.is_empty()) {
+        if has_findings || self.tries > self.readers {
             return true;
+        }
+        if is_answer == Ok(true) && self.failures.is_empty() && self.found_nothing.is_none() {
+            self.found_nothing = Some(self.tries - 1);
+            return self.tries == self.readers;
         }
         self.failures.extend(is_answer.err().map(|why| (reader.to_owned(), why.to_owned())));
         false
@@ -42,5 +58,24 @@ impl ReaderChoice {
         }
         let each = self.failures.iter().map(|(reader, why)| format!("With {reader}, {}.", why.trim_end_matches('.')));
         Some(each.collect::<Vec<_>>().join(" "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reader_that_finds_nothing_hides_neither_findings_nor_an_earlier_failure() {
+        let (empty, finds, fails) = ((Ok(true), false), (Ok(true), true), (Err("cut"), false));
+        for (readers, expected) in
+            [([empty, finds], Some(1)), ([empty, fails], Some(0)), ([empty, empty], Some(0)), ([fails, empty], None)]
+        {
+            let (mut choice, mut taker) = (ReaderChoice::among(2), None);
+            while let Some(next) = choice.next_reader().filter(|_| taker.is_none()) {
+                taker = choice.takes("reader", readers[next].0, readers[next].1).then_some(next);
+            }
+            assert_eq!(taker, expected, "{readers:?}");
+        }
     }
 }

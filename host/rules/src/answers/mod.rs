@@ -56,7 +56,10 @@ pub enum Subject {
     /// One row, by the partner's number for its line in our file.
     Line(u64),
     /// One row, by its place from 1 in a list that has a result for each of the file's rows.
-    Position { row: u64, of: u64 },
+    Position {
+        row: u64,
+        of: u64,
+    },
     /// Several rows that the answer names only together, such as a block of payments or a transaction set.
     Group(String),
     /// A number of rows that have this result, by the partner's own count.

@@ -75,7 +75,9 @@ impl ApiTerms {
 
 fn check_header_name(name: &str) -> Result<(), String> {
     if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c)) {
-        return Err(format!("{name:?} is not the name of a header; write it in ASCII, without blanks, colons or brackets"));
+        return Err(format!(
+            "{name:?} is not the name of a header; write it in ASCII, without blanks, colons or brackets"
+        ));
     }
     if RESERVED_HEADERS.contains(&name.to_ascii_lowercase().as_str()) {
         return Err(format!(
@@ -114,13 +116,18 @@ fn check_placeholders(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> 
             _ if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') => {
                 "is not a placeholder; use letters, digits and `_` between braces"
             }
-            Kind::Status | Kind::Look if OF_THE_ATTEMPT.contains(&name) => "is known only in [api.stage] and [api.commit]",
+            Kind::Status | Kind::Look if OF_THE_ATTEMPT.contains(&name) => {
+                "is known only in [api.stage] and [api.commit]"
+            }
             Kind::Commit | Kind::Status | Kind::Stage | Kind::Look => continue,
         };
         return Err((key, format!("{{{name}}} {what}")));
     }
     if kind == Kind::Status && route.placeholders().next().is_none() {
-        return Err(("request", "the status route must name the delivery; add {key}, {name} or a field from `keep`".to_owned()));
+        return Err((
+            "request",
+            "the status route must name the delivery; add {key}, {name} or a field from `keep`".to_owned(),
+        ));
     }
     Ok(())
 }
@@ -168,12 +175,22 @@ fn check_other_keys(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
     let is_json = route.body_type().ends_with("json") && !sample.is_empty();
     let (key, what) = match route.result_key() {
         Some(key) if kind != Kind::Look => (key, "belongs to the route of a result, under [api.look]; remove it here"),
-        _ if kind == Kind::Status && !route.keep.is_empty() => ("keep", "belongs to a stage or the commit; move it there"),
-        _ if route.body.is_some() && matches!(kind, Kind::Status | Kind::Look) => ("body", "belongs to a stage or the commit; remove it here"),
-        _ if route.body.is_none() && route.content_type.is_some() => ("content_type", "is the type of `body`; set that of the file under [options]"),
-        _ if is_json && serde_json::from_str::<serde_json::Value>(&sample).is_err() => ("body", "is not JSON; correct it, or set `content_type`"),
+        _ if kind == Kind::Status && !route.keep.is_empty() => {
+            ("keep", "belongs to a stage or the commit; move it there")
+        }
+        _ if route.body.is_some() && matches!(kind, Kind::Status | Kind::Look) => {
+            ("body", "belongs to a stage or the commit; remove it here")
+        }
+        _ if route.body.is_none() && route.content_type.is_some() => {
+            ("content_type", "is the type of `body`; set that of the file under [options]")
+        }
+        _ if is_json && serde_json::from_str::<serde_json::Value>(&sample).is_err() => {
+            ("body", "is not JSON; correct it, or set `content_type`")
+        }
         _ if route.waiting.contains(&200) => ("waiting", "cannot have 200; tell such replies apart with `field`"),
-        _ if route.ready_values.iter().any(|value| route.waiting_values.contains(value)) => ("waiting_values", "has a value of `ready_values`; keep one"),
+        _ if route.ready_values.iter().any(|value| route.waiting_values.contains(value)) => {
+            ("waiting_values", "has a value of `ready_values`; keep one")
+        }
         _ => return Ok(()),
     };
     Err((key, format!("`{key}` {what}")))

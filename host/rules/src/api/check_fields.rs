@@ -15,7 +15,8 @@ impl ApiTerms {
     pub fn check_fields(&self, is_by_settings: bool) -> Result<(), (Vec<&str>, String)> {
         let mut stages: Vec<_> = self.stage.iter().collect();
         stages.sort_by_key(|(name, _)| self.steps.iter().position(|step| step == *name));
-        let mut writes: Vec<_> = stages.into_iter().map(|(name, route)| (vec!["stage", name.as_str()], route)).collect();
+        let mut writes: Vec<_> =
+            stages.into_iter().map(|(name, route)| (vec!["stage", name.as_str()], route)).collect();
         writes.push((vec![COMMIT], &self.commit));
         let mut known = [&OF_THE_DELIVERY[..], &OF_THE_ATTEMPT[..]].concat();
         for (path, route) in &writes {
@@ -39,7 +40,8 @@ impl ApiTerms {
         for (name, route) in &self.look {
             let is_asked = self.results.iter().flat_map(|result| self.way_to(result)).any(|(one, _)| one == name);
             if !is_asked && (is_by_settings || route.result_key().is_some() || !route.keep.is_empty()) {
-                let what = format!("no result comes by this route; add [[answers]] with `route = {name:?}`, or remove it");
+                let what =
+                    format!("no result comes by this route; add [[answers]] with `route = {name:?}`, or remove it");
                 return fault(&["look", name], "request", what);
             }
         }
@@ -51,14 +53,22 @@ impl ApiTerms {
         for (place, &(name, route)) in way.iter().enumerate() {
             let path = ["look", name.as_str()];
             if place == 0 && route.after.is_some() {
-                return fault(&path, "after", "`after` must name another route under [api.look], and must not lead in a circle");
+                return fault(
+                    &path,
+                    "after",
+                    "`after` must name another route under [api.look], and must not lead in a circle",
+                );
             } else if route.method() != "GET" {
                 return fault(&path, "request", "the reply to HEAD has no result; use GET");
             }
             let of_page: &[&str] = if name == result { &OF_A_PAGE } else { &[] };
             check_known(&path, route, &[&known[..], of_page].concat())?;
             if route.placeholders().all(|one| OF_A_PAGE.contains(&one)) {
-                return fault(&path, "request", "this route must name the delivery; add a field from `keep`, {key} or {name}");
+                return fault(
+                    &path,
+                    "request",
+                    "this route must name the delivery; add a field from `keep`, {key} or {name}",
+                );
             }
             check_pages(&path, route)?;
             add_kept(&path, route, &mut known)?;
@@ -75,15 +85,29 @@ fn check_known<'a>(path: &[&'a str], route: &PartnerRoute, known: &[&str]) -> Re
     let Some(name) = route.placeholders().find(|name| !known.contains(name)) else { return Ok(()) };
     let key = if route.body_parts().any(|(_, one)| one == Some(name)) { "body" } else { "request" };
     let known = known.join("}, {");
-    fault(path, key, format!("{{{name}}} has no value here; take it from an earlier reply with `keep`, or use {{{known}}}"))
+    fault(
+        path,
+        key,
+        format!("{{{name}}} has no value here; take it from an earlier reply with `keep`, or use {{{known}}}"),
+    )
 }
 
 fn add_kept<'a>(path: &[&'a str], route: &'a PartnerRoute, known: &mut Vec<&'a str>) -> Result<(), Fault<'a>> {
     for (name, place) in &route.keep {
         if !is_name(name) || [&known[..], &OF_THE_ATTEMPT[..], &OF_A_PAGE[..]].concat().contains(&name.as_str()) {
-            return fault(path, "keep", format!("{name:?} cannot name this field; choose letters, digits and `_` that no other placeholder has"));
+            return fault(
+                path,
+                "keep",
+                format!(
+                    "{name:?} cannot name this field; choose letters, digits and `_` that no other placeholder has"
+                ),
+            );
         } else if header_of(place).unwrap_or(place).is_empty() || place.contains('[') || place.starts_with("$.") {
-            return fault(path, "keep", format!("write the place of `{name}` like \"result.0.id\" or \"header:Location\""));
+            return fault(
+                path,
+                "keep",
+                format!("write the place of `{name}` like \"result.0.id\" or \"header:Location\""),
+            );
         }
         known.push(name);
     }

@@ -114,7 +114,9 @@ impl PartnerRoute {
 
     /// The placeholders of the target, the headers and the body.
     pub fn placeholders(&self) -> impl Iterator<Item = &str> {
-        placeholders(self.target()).chain(self.headers.values().flat_map(|value| placeholders(value))).chain(self.body_parts().filter_map(|(_, name)| name))
+        placeholders(self.target())
+            .chain(self.headers.values().flat_map(|value| placeholders(value)))
+            .chain(self.body_parts().filter_map(|(_, name)| name))
     }
 
     /// True if some values of the placeholders make this request. Case is ignored, because some servers ignore it.

@@ -54,8 +54,12 @@ impl Answers {
             }
         }
         for part in report.answered.answers.iter().filter(|part| part.notices > 0).take(MOST_NOTICE_LISTS) {
-            let request =
-                ListNotices { answer: part.answer.to_string(), part: Some(part.part), limit: Limit(limit), cursor: None };
+            let request = ListNotices {
+                answer: part.answer.to_string(),
+                part: Some(part.part),
+                limit: Limit(limit),
+                cursor: None,
+            };
             report.notices.push(NoticeList::read(backend, &target.tenant, &by, request).await?);
         }
         output.answer(&report, || report.in_words())?;

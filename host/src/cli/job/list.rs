@@ -111,7 +111,7 @@ pub(super) fn listed(jobs: &[JobSummary], zone: &Zone, wide: bool) -> String {
                 time(job.created_at),
                 job.delivered_at.map(time).unwrap_or_default(),
                 job.destination_name.clone(),
-                job.file.clone().unwrap_or_default(),
+                job.file_or_pieces().unwrap_or_default(),
                 job.bytes.map(|bytes| bytes.to_string()).unwrap_or_default(),
                 job.created_by.clone(),
                 job.reason.clone().unwrap_or_default(),
@@ -130,7 +130,7 @@ pub(super) fn listed(jobs: &[JobSummary], zone: &Zone, wide: bool) -> String {
             bounded(&job.destination_name, KEY),
             state(job),
             time(job.created_at),
-            delivered.unwrap_or_default(),
+            job.pieces.as_ref().map(|pieces| pieces.in_short()).or(delivered).unwrap_or_default(),
         ]
     };
     let table = table(["key", "destination", "state", &created, "delivered"], jobs.iter().map(row))

@@ -29,6 +29,8 @@ pub(super) async fn show(backend: &Backend, target: OneJob, output: Output) -> a
         if let (Some(file), Some(bytes), Some(sha256)) = (&shown.file, shown.bytes, &shown.sha256) {
             lines.push(format!("file          {file}, {bytes} bytes, SHA-256 {sha256}"));
         }
+        lines
+            .extend(shown.reply_fields.iter().map(|(name, value)| format!("their {name:<7} {}", value.escape_debug())));
         lines.extend(shown.uploaded_as.as_ref().map(|name| format!("uploaded as   {name}")));
         lines.extend(shown.rows.map(|rows| format!("rows          {rows}")));
         if let Some(rows) = &shown.keyed_rows {
@@ -46,7 +48,7 @@ pub(super) async fn show(backend: &Backend, target: OneJob, output: Output) -> a
         if let Some(answer) = &shown.answer {
             lines.push(format!("partner       {}", answer.in_few_words()));
         }
-        let standing = shown.standing.as_ref().filter(|standing| standing.result.is_some());
+        let standing = shown.standing.as_ref().filter(|standing| standing.has_news());
         lines.extend(standing.map(|standing| format!("result        {}", standing::sentences(standing))));
         if let Some(awaited) = &shown.awaited {
             lines.push(format!("partner       {awaited}"));
@@ -69,6 +71,8 @@ fn kept_and_resent(job: &JobSummary) -> Vec<String> {
         let own = if set.job == job.job { String::new() } else { format!(" (job {})", set.job) };
         lines.push(format!("set           {} of {} delivered{own}", set.delivered, set.files));
     }
+    lines.extend(job.pieces.as_ref().map(|pieces| format!("pieces        {}", pieces.in_short())));
+    lines.extend(job.piece_of.map(|run| format!("piece of      job {run}")));
     for file in &job.kept_files {
         let state = if job.kept_files.len() > 1 { format!("{}, ", file.state) } else { String::new() };
         lines.push(format!("kept file     {}: {state}{}, {}", file.name, file.size(), file.keeping()));

@@ -147,7 +147,8 @@ pub(super) fn files(partner: &str, language: Language, parts: Parts) -> anyhow::
     add("tests/rows/contacts.jsonl", include_str!("template/contacts.jsonl"));
     add(&format!("tests/golden/contacts.{extension}"), golden);
     let id = uuid::Uuid::new_v4().to_string();
-    let mut destinations = include_str!("template/destinations.example.toml").replace("@ID@", &id).replace("@ACCOUNT@", account);
+    let mut destinations =
+        include_str!("template/destinations.example.toml").replace("@ID@", &id).replace("@ACCOUNT@", account);
     if own.contains(&World::Answers) {
         destinations +=
             "# The columns by which the partner's answers name a row.\nrow_key = [\"number\"]\nsend = \"all\"\n";

@@ -26,14 +26,20 @@ pub struct NewAnswer<'a> {
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(tag = "outcome")]
 pub enum AddOutcome {
-    Added { answer: Uuid },
-    AlreadyAdded { answer: Uuid },
+    Added {
+        answer: Uuid,
+    },
+    AlreadyAdded {
+        answer: Uuid,
+    },
     Held,
     /// The answer that it should stand for counts itself.
     AlreadyRead,
     NotSentBefore,
     /// The job's file has no row with this digest on record.
-    NotInFile { stranger: Uuid },
+    NotInFile {
+        stranger: Uuid,
+    },
 }
 
 pub async fn hand_in(pool: &Pool, answer: &NewAnswer<'_>) -> Result<AddOutcome, StoreError> {

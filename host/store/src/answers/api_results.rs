@@ -16,7 +16,13 @@ use crate::database::storable;
 /// Records the fields, or says which id among them is another job's.
 ///
 /// The journal gets the fields from before the commit with the fence. Later ones need an event to get there.
-pub async fn keep_fields(pool: &Pool, job: Uuid, attempt: Uuid, worker: &str, kept: &KeptFields) -> Result<Option<String>, StoreError> {
+pub async fn keep_fields(
+    pool: &Pool,
+    job: Uuid,
+    attempt: Uuid,
+    worker: &str,
+    kept: &KeptFields,
+) -> Result<Option<String>, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::keep_reply_fields
          WITH kept AS MATERIALIZED (SELECT keep_reply_fields($1, $2, $3) AS clash),
@@ -66,7 +72,12 @@ pub async fn await_unread(pool: &Pool, round: Round) -> Result<(), StoreError> {
 }
 
 /// Takes the next job that is due. It is not due again for at least `pause`.
-pub async fn next_awaited(pool: &Pool, round: Round, routes: &[String], pause: Duration) -> Result<Option<AwaitedResult>, StoreError> {
+pub async fn next_awaited(
+    pool: &Pool,
+    round: Round,
+    routes: &[String],
+    pause: Duration,
+) -> Result<Option<AwaitedResult>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::next_awaited_result
            SELECT next_awaited_result($1, $2, make_interval(secs => $3)) AS "awaited: Json<AwaitedResult>""#,

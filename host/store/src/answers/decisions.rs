@@ -48,10 +48,17 @@ pub async fn tie(pool: &Pool, tie: &Tie<'_>) -> Result<TieOutcome, StoreError> {
 }
 
 /// False if the answer did not need a person.
-pub async fn dismiss(pool: &Pool, tenant: Uuid, answer: Uuid, person: &str, reason: &str) -> Result<bool, StoreError> {
+/// `None` if it is an API's result, of which a person must say what it is.
+pub async fn dismiss(
+    pool: &Pool,
+    tenant: Uuid,
+    answer: Uuid,
+    person: &str,
+    reason: &str,
+) -> Result<Option<bool>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::dismiss_answer
-           SELECT dismiss_answer($1, $2, $3, $4) = 'Dismissed' AS "dismissed!""#,
+           SELECT nullif(dismiss_answer($1, $2, $3, $4), 'ResultUnknown') = 'Dismissed' AS "dismissed?""#,
         tenant,
         answer,
         person,

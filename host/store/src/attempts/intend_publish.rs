@@ -29,7 +29,13 @@ pub async fn intend_publish(pool: &Pool, job: Uuid, attempt: Uuid, form: Publish
 }
 
 /// Like [`intend_publish`]. What an API has replied so far goes into the event, and so into the journal.
-pub async fn intend_publish_with(pool: &Pool, job: Uuid, attempt: Uuid, form: PublishForm, kept: &KeptFields) -> Result<Write<()>, StoreError> {
+pub async fn intend_publish_with(
+    pool: &Pool,
+    job: Uuid,
+    attempt: Uuid,
+    form: PublishForm,
+    kept: &KeptFields,
+) -> Result<Write<()>, StoreError> {
     let detail = if *kept == KeptFields::default() {
         serde_json::json!({ "form": form })
     } else {

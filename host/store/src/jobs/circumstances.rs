@@ -2,6 +2,7 @@
 
 use sqlx::types::Json;
 use uuid::Uuid;
+use waybill_rules::pieces::Pieces;
 use waybill_rules::policy::{ClaimObstacles, Conditions};
 
 use crate::database::error::StoreError;
@@ -21,6 +22,7 @@ pub struct Circumstances {
     /// How its delivery stands, if this job is the one that shows that and its own state does not tell.
     pub file_state: Option<FileState>,
     pub rows: Option<i64>,
+    pub pieces: Option<Json<Pieces>>,
     /// When the job that it replaces was created.
     pub original_created_at: Option<Timestamp>,
 }
@@ -34,15 +36,19 @@ pub async fn circumstances_of(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Circumst
                   CASE WHEN job.status = 'Queued' THEN job_conditions(job) END AS "conditions: Json<Conditions>",
                   CASE WHEN job.status = 'Queued' THEN claim_obstacles(job) END AS "obstacles: Json<ClaimObstacles>",
                   -- As in files_due, the test spares most jobs the whole rule.
-                  CASE WHEN job.status NOT IN ('Completed', 'Queued')
+                  CASE WHEN job.status NOT IN ('Completed', 'Queued') OR own.is_run
                             OR (SELECT true FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key LIMIT 1)
                             OR (SELECT true FROM row_batches WHERE job_id = job.id AND has_debts LIMIT 1)
-                       THEN (SELECT now.state FROM delivery_state(job.tenant_id, job.delivery_key) AS now
+                            OR (SELECT true FROM unread_results WHERE job_id = job.id LIMIT 1)
+                       THEN (SELECT now.state FROM state_with_pieces(job.tenant_id, job.delivery_key) AS now
                              WHERE now.job = job.id OR now.job IN (SELECT id FROM export_jobs WHERE member_of = job.id))
                   END AS "file_state?: FileState",
                   job.row_count AS "rows?",
+                  CASE WHEN own.is_run THEN describe_pieces(job) END AS "pieces: Json<Pieces>",
                   (SELECT created_at FROM export_jobs WHERE id = job.replaces_job_id) AS "original_created_at?: Timestamp"
            FROM export_jobs AS job JOIN destinations AS destination ON destination.id = job.destination_id
+           CROSS JOIN LATERAL (SELECT last_piece IS NOT NULL AS is_run FROM deliveries
+                               WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key OFFSET 0) AS own
            WHERE job.id = ANY ($1)"#,
         jobs
     );

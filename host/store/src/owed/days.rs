@@ -10,6 +10,7 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::expected::ExpectedFiles;
 use waybill_rules::job::delivery_key::partner_key;
+use waybill_rules::pieces::Pieces;
 
 use super::problems::FileState;
 use crate::answers::summaries::Standing;
@@ -46,6 +47,9 @@ pub struct DueFile {
     pub is_resend: bool,
     /// How many files it has, if it is a set. `file` is then only one of them.
     pub files_in_set: Option<u32>,
+    /// Present if it is a run, whose pieces are not listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pieces: Option<Box<Pieces>>,
     pub rows: Option<u64>,
     pub deadline: Option<Timestamp>,
     /// When the file got its final name, if it is recorded as delivered and that time is on record.
@@ -88,6 +92,9 @@ pub async fn due_files(
 impl DueFile {
     /// What a list calls it, if that is more than its key.
     pub fn label(&self) -> Option<String> {
+        if let Some((pieces, key)) = self.pieces.as_ref().zip(self.delivery_key.as_ref()) {
+            return Some(format!("{key} ({})", pieces.in_short()));
+        }
         let name = match self.files_in_set.zip(self.delivery_key.as_deref()) {
             Some((files, key)) => format!("{} ({files} files)", partner_key(key)),
             None => self.file.clone()?,
@@ -120,9 +127,11 @@ pub async fn counts_by_day(
         r#"-- store::counts_by_day
            SELECT destination AS "destination!", width_bucket(due_at, $3::timestamptz[]) - 1 AS "day!", state AS "state!: _", count(*) AS "count!",
                   count(*) FILTER (WHERE cardinality($2::uuid[]) = 1 AND (
-                      SELECT coalesce(publish_intended_at <= (SELECT deadline FROM deliveries WHERE tenant_id = $1 AND delivery_key = due.key),
-                                      width_bucket(publish_intended_at, $3) <= width_bucket(due.due_at, $3))
-                      FROM export_jobs WHERE id = due.job AND status = 'Completed')) AS "on_time!"
+                      SELECT coalesce(at <= (SELECT deadline FROM deliveries WHERE tenant_id = $1 AND delivery_key = due.key),
+                                      width_bucket(at, $3) <= width_bucket(due.due_at, $3))
+                      FROM (SELECT coalesce(publish_intended_at, (SELECT max(publish_intended_at) FROM export_jobs
+                                                                  WHERE piece_of = coalesce(own.replaces_job_id, own.id))) AS at
+                            FROM export_jobs AS own WHERE id = due.job AND status = 'Completed') AS delivered)) AS "on_time!"
            FROM files_due($1, $2, ($3::timestamptz[])[1], $3[cardinality($3)]) AS due GROUP BY 1, 2, 3"#,
         tenant,
         destinations,

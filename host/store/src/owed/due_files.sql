@@ -10,12 +10,16 @@ SELECT jsonb_build_object(
             'tenant', $1::uuid, 'file', job.expected_file_name, 'rows', job.row_count,
             'is_resend', coalesce(job.resends IS NOT NULL, false),
             'files_in_set', (SELECT nullif(count(*), 0) + 1 FROM export_jobs WHERE member_of = (SELECT set_of(job.*)) AND replaces_job_id IS NULL),
+            'pieces', CASE WHEN job.expected_file_name IS NULL THEN describe_pieces(job.*) END,
             'deadline', (SELECT deadline FROM deliveries WHERE tenant_id = $1 AND delivery_key = page.key),
-            'delivered_at', CASE WHEN job.status = 'Completed' THEN job.publish_intended_at END,
+            'delivered_at', CASE WHEN job.status = 'Completed' THEN
+                coalesce(job.publish_intended_at, (SELECT max(publish_intended_at) FROM export_jobs WHERE piece_of = coalesce(job.replaces_job_id, job.id))) END,
             'why', CASE WHEN page.period IS NOT NULL THEN (
                             SELECT CASE WHEN closed_at IS NULL THEN format('The run got no job, because %s.', why)
                                         ELSE format('%s skipped this run.', closed_by) END
                             FROM open_periods WHERE id = page.period)
+                        WHEN page.state = 'contradicted' AND page.job IN (SELECT coalesce(run_id, job_id) FROM unread_results)
+                            THEN 'The result of its import is missing or unreadable, so the import may have failed.'
                         WHEN page.state <> 'delivered' THEN (
                             SELECT CASE WHEN page.state = 'dismissed' THEN format('%s dismissed it: %s', dismissed_by, dismissed_because)
                                         WHEN state = page.state AND job_id IS NOT DISTINCT FROM page.job THEN why END

@@ -33,7 +33,8 @@ async fn a_mended_copy_or_a_statement_takes_the_place_of_an_unreadable_answer() 
     let id = answer(&acme, "2.csv", "We have returned the second").await?;
     add(&acme, 3);
     acme.delivered("next").await?;
-    acme.run(&format!("waybill answer add --job next --refused 3 --for {id} --reason read")).says(4, &["NotSentBefore"]);
+    acme.run(&format!("waybill answer add --job next --refused 3 --for {id} --reason read"))
+        .says(4, &["NotSentBefore"]);
     let form = format!("known={}&job=pay&result=&key_file=2&reason=read", json!({ "answer": id }));
     acme.admin.send("POST", "/actions/answer.record", &form, &[&new_key()]).is(200, &["1 of 2 accepted"]);
     assert_eq!(acme.count("answers WHERE needs_person"), 0);

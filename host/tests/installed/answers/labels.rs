@@ -49,7 +49,11 @@ async fn a_position_finds_its_row_in_a_piece_only_from_a_list_of_the_right_lengt
     let acme = partner("row_numbers = 'position'").await?;
     acme.edit(MANIFEST, "final = \"{key}.csv\"", "final = '*'");
     let member = "[[member]]\nname = '{key}.csv'\nquery = 'rows'\npieces = { rows = 5 }";
-    read_answers(&acme, READER, &format!("delivery_column = 'file'\nresult_column = 'result'\nby_position = 'yes'\n{member}"))?;
+    read_answers(
+        &acme,
+        READER,
+        &format!("delivery_column = 'file'\nresult_column = 'result'\nby_position = 'yes'\n{member}"),
+    )?;
     let _host = acme.host().await?;
     acme.delivered("a").await?;
     for piece in ["a-p1", "a-p2"] {

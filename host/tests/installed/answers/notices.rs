@@ -16,7 +16,9 @@ async fn a_notice_needs_a_person_until_it_is_dismissed_and_its_reason_is_content
     let id = answer(&acme, "1", "file,row,result,reason\npay,1,ok,booked late\npay,2,C01,new account\n").await?;
 
     for command in ["doctor", "status"] {
-        acme.run(&format!("waybill {command}")).says(4, &["a notice (C01) about the delivery pay"]).omits(&["new account"]);
+        acme.run(&format!("waybill {command}"))
+            .says(4, &["a notice (C01) about the delivery pay"])
+            .omits(&["new account"]);
     }
     acme.run("waybill job explain pay").says(0, &["2 of 2 accepted, with 1 notice", &format!("in the answer {id}")]);
     for command in ["job answers pay", "row find 2", &format!("answer show {id}")] {

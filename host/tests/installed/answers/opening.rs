@@ -28,8 +28,16 @@ for name, files in {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn all_reports_of_a_sealed_archive_count_or_none() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
-    read_answers(&acme, "builtin = 'pain002'\nname = 'out/*'\nsigned_by = 'bank.asc'\nunpack = 'zip'\nmost_mib = 1", "")?;
-    acme.edit("partners/acme/destinations.toml", "[[destination]]", "[[destination]]\ndecryption_key_file = '../../our.key'");
+    read_answers(
+        &acme,
+        "builtin = 'pain002'\nname = 'out/*'\nsigned_by = 'bank.asc'\nunpack = 'zip'\nmost_mib = 1",
+        "",
+    )?;
+    acme.edit(
+        "partners/acme/destinations.toml",
+        "[[destination]]",
+        "[[destination]]\ndecryption_key_file = '../../our.key'",
+    );
     std::fs::write(acme.path("pack.py"), PACK)?;
     gpg(
         &acme,
@@ -47,7 +55,9 @@ async fn all_reports_of_a_sealed_archive_count_or_none() -> anyhow::Result<()> {
         acme.server.put(&format!("/out/{name}"), sealed(name)?)?;
     }
     acme.run("waybill answer add acme --file unsigned.gpg --reason mail --wait").says(4, &["no OpenPGP signature"]);
-    for why in ["because of its file \"b.xml\"", "of the same name", "more than 1 MiB", "\"b.xml\" quotes the delivery pay-1"] {
+    for why in
+        ["because of its file \"b.xml\"", "of the same name", "more than 1 MiB", "\"b.xml\" quotes the delivery pay-1"]
+    {
         acme.until("waybill answer list --needs-person", why).await?;
     }
     assert_eq!(acme.count("job_answers"), 0);

@@ -35,14 +35,21 @@ fn bank(acme: &SftpPartner, name: &str, template: &str, send: &str) -> anyhow::R
 }
 
 fn ach_return(trace: u32) -> String {
-    example("nacha/tests/answers/return.ach").replace("091000010000001", &format!("09100001{trace:07}"))
+    let id = if trace == 2 { "R-1002" } else { "R-1001" };
+    example("nacha/tests/answers/return.ach")
+        .replace("E-1001", id)
+        .replace("091000010000001", &format!("09100001{trace:07}"))
 }
 
 /// The id and the end of the trace number of each entry in a file.
 async fn entries(acme: &SftpPartner, key: &str) -> anyhow::Result<Vec<String>> {
     acme.delivered(key).await?;
     let file = String::from_utf8(acme.server.read(&format!("/{key}.csv")).unwrap())?;
-    Ok(file.lines().filter(|line| line.starts_with('6')).map(|line| format!("{} {}", &line[39..45], &line[91..])).collect())
+    Ok(file
+        .lines()
+        .filter(|line| line.starts_with('6'))
+        .map(|line| format!("{} {}", &line[39..45], &line[91..]))
+        .collect())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -51,7 +58,8 @@ async fn an_ach_return_after_two_months_shows_on_its_payment() -> anyhow::Result
     bank(&acme, "nacha", "ach.txt.j2", "once")?;
     let host = acme.host().await?;
     assert_eq!(entries(&acme, "first").await?, ["R-1001 001", "R-1002 002"]);
-    let month = acme.ok("psql $DB -Atc \"SELECT to_char(created_at AT TIME ZONE 'UTC', 'YYYY-MM') FROM export_jobs\"").stdout;
+    let month =
+        acme.ok("psql $DB -Atc \"SELECT to_char(created_at AT TIME ZONE 'UTC', 'YYYY-MM') FROM export_jobs\"").stdout;
     host.stop();
     acme.database.pass("70 days").await?;
     let _host = acme.serve(&["acme"]).await?;
@@ -63,7 +71,8 @@ async fn an_ach_return_after_two_months_shows_on_its_payment() -> anyhow::Result
     acme.server.put("/out/return-1", ach_return(1))?;
     acme.run("waybill answer fetch acme --wait");
     for word in ["R-1001", "091000010000001"] {
-        acme.run(&format!("waybill row find {word}")).says(0, &["first.csv", "refused it (R23)", "REFUSED BY RECEIVER"]);
+        acme.run(&format!("waybill row find {word}"))
+            .says(0, &["first.csv", "refused it (R23)", "REFUSED BY RECEIVER"]);
     }
     acme.ok("waybill row find R-1002").omits(&["refused"]);
     acme.until("waybill row balance acme", "1 refused (10.00 USD)").await?;
@@ -78,8 +87,9 @@ async fn an_ach_return_after_two_months_shows_on_its_payment() -> anyhow::Result
     assert_eq!(["first", "second"].map(|key| state(&acme, key)), ["delivered", "rows_refused"]);
     assert_eq!(acme.count("answers WHERE needs_person"), 0);
 
-    answer(&acme, "return-of-nothing", ach_return(4)).await?;
-    answer(&acme, "return-notice", example("nacha/tests/answers/notice-of-change.ach")).await?;
+    answer(&acme, "return-of-a-stranger", ach_return(2).replace("R-1002", "X-7777")).await?;
+    answer(&acme, "return-notice", example("nacha/tests/answers/notice-of-change.ach").replace("E-1002", "R-1002"))
+        .await?;
     assert_eq!(acme.count("answers WHERE needs_person"), 2);
     acme.run("waybill row find R-1002").says(0, &["notice (C01)", "4200042"]);
     Ok(())
@@ -95,7 +105,7 @@ async fn returns_find_payments_that_a_restore_had_forgotten_and_each_gets_its_ow
     acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql; waybill database restored --reason backup");
     let _host = acme.serve(&["acme"]).await?;
     acme.ok(acme.run("waybill database recover").stdout.rsplit("this plan: ").next().unwrap());
-    answer(&acme, "return-1", ach_return(1)).await?;
+    acme.ok("waybill answer add --job first --result partly-accepted --refused R-1001 --reason call");
     acme.ok("waybill job give-up first --rows written-off --reason 'paid by check'");
     answer(&acme, "return-2", ach_return(2)).await?;
     acme.until("waybill row balance acme", "1 refused (20.00 USD)").await?;

@@ -84,7 +84,9 @@ async fn silence_counts_only_where_a_refusal_would_have_been_seen() -> anyhow::R
     acme.server.make_directory("/late")?;
     acme.ok("waybill answer fetch acme --wait");
     assert_eq!(silence_of(&acme, "pay"), "unconfirmed");
-    acme.ok(&format!("waybill answer dismiss {unreadable} --reason 'a test of theirs'; waybill answer fetch acme --wait"));
+    acme.ok(&format!(
+        "waybill answer dismiss {unreadable} --reason 'a test of theirs'; waybill answer fetch acme --wait"
+    ));
     acme.run("waybill job explain pay").says(0, &["no refusal seen so far", "none is unreadable or untied"]);
     acme.ok(&format!("waybill answer dismiss {unreadable} --and-earlier --reason 'not ours'"));
 
@@ -98,5 +100,9 @@ async fn silence_counts_only_where_a_refusal_would_have_been_seen() -> anyhow::R
     acme.ok("waybill job retry pay --reason mended");
     acme.delivered("again").await?;
     assert_eq!(ids(&acme, "again"), [2]);
+
+    let longer = acme.read(MANIFEST)?.replace("period_seconds = 1\n", "period_seconds = 9000\n");
+    std::fs::write(acme.path(MANIFEST), longer.replace("revision = 1", "revision = 2"))?;
+    acme.tells("pay", "1 of 2 refused so far").await?;
     Ok(())
 }

@@ -200,7 +200,7 @@ async fn members_that_cannot_work_are_refused_when_the_bundle_is_read() -> anyho
         ),
         (second("name = 'b-{key}'; list = {}; options = { delimiter = 'x' }"), "nothing reads the setting"),
         ("split = { rows = 5 }".to_owned(), "add {part} to it"),
-        ("split = { rows = 0 }".to_owned(), "either `rows` or `bytes`"),
+        ("split = { rows = 0 }".to_owned(), "`rows`, `bytes` or both"),
         ("options = { delimiter = ';;' }".to_owned(), "for the member \"a-{key}.csv\""),
         ("options = { done_file = 'x' }".to_owned(), "belongs to the destination plugin"),
         ("builder = { builtin = 'template' }".to_owned(), "is missing"),
@@ -213,6 +213,44 @@ async fn members_that_cannot_work_are_refused_when_the_bundle_is_read() -> anyho
         ),
     ] {
         inspect(&more)?.says(4, &[said]);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn files_and_rows_are_counted_across_sets_and_a_template_lists_them() -> anyhow::Result<()> {
+    const MEMBERS: &str = r#"
+[[member]]
+name = "{key}.{day_serial:A}"
+query = "three"
+builder = { builtin = "template" }
+options = { format = "text", template = "{{ day_serial }}:{% for row in rows %} {{ rows_before + loop.index }}{% endfor %}" }
+split = { rows = 2 }
+[[member]]
+name = "{key}-{day_serial:2}.json"
+list = {}
+builder = { builtin = "template" }
+options = { format = "json", template = "[{% for one in rows %}[{{ one.name }},{{ one.rows }}]{% if not loop.last %},{% endif %}{% endfor %}]" }
+"#;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    make_set(&acme, MEMBERS, &[("three", "SELECT generate_series(1, 3) AS n")])?;
+    acme.edit(DESTINATIONS, "scope = []", "serial = { first = 70 }");
+    // The day must not end during the test.
+    let hour = acme.ok("psql $DB -Atc \"SELECT extract(hour FROM now() AT TIME ZONE 'UTC')\"").stdout;
+    let zone = if (6..18).contains(&hour.trim().parse::<u8>()?) { "UTC" } else { "Pacific/Fiji" };
+    acme.edit(DESTINATIONS, "[[destination]]", &format!("[[destination]]\ntime_zone = '{zone}'"));
+    let _host = acme.host().await?;
+    for key in ["a", "b"] {
+        acme.becomes(&acme.create(key), "Completed").await?;
+    }
+    for (name, content) in [
+        ("a.A", "1: 1 2"),
+        ("a.B", "2: 3"),
+        ("b.C", "3: 4 5"),
+        ("b.D", "4: 6"),
+        ("b-03.json", r#"[["b.C",2],["b.D",1]]"#),
+    ] {
+        assert_eq!(text(&acme, name)?.trim_end(), content);
     }
     Ok(())
 }

@@ -15,7 +15,10 @@ fn gateway(request: &Request) -> Reply {
         }
         "/token" => Reply::new(400, r#"{"error": "access_denied", "error_description": "No audience was given"}"#),
         _ if request.header("Authorization").is_some() || !has("SHOP.TOKEN", "canary-issued") => Reply::new(401, ""),
-        _ => Reply::new(422, ["SHOP.TRACE_ID", "SHOP.TOKEN", "Gateway-Key"].map(|name| request.header(name).unwrap()).join(" ")),
+        _ => Reply::new(
+            422,
+            ["SHOP.TRACE_ID", "SHOP.TOKEN", "Gateway-Key"].map(|name| request.header(name).unwrap()).join(" "),
+        ),
     }
 }
 
@@ -37,7 +40,9 @@ async fn a_login_has_further_fields_and_two_secret_headers_that_no_record_shows(
     acme.run("waybill job explain day --full").says(0, &["day (a secret) (a secret)"]).omits(&["canary"]);
     host.stop();
 
-    for (old, new, why) in [("audience", "resource", "No audience was given"), ("resource", "client_secret", "would put a secret")] {
+    for (old, new, why) in
+        [("audience", "resource", "No audience was given"), ("resource", "client_secret", "would put a secret")]
+    {
         acme.edit("partners/shop/destinations.toml", old, new);
         acme.run("waybill partner check shop").says(4, &[why]);
     }
@@ -74,8 +79,10 @@ async fn the_requests_of_a_bundle_are_compared_with_a_golden_file() -> anyhow::R
     let test = |options: &str| acme.run(&format!("waybill plugin test partners/shop {options}"));
     test("--fault plain").says(0, &["the requests are not checked"]);
     test("--fault plain --bless").says(0, &[".requests was created"]);
-    acme.run("cat partners/shop/tests/golden/*.requests")
-        .says(0, &[r#""trace": "{attempt}", "size": {bytes}}"#, "PUT /presigned/url", "\n{file}\n", "PATCH /imports/made-up-id"]);
+    acme.run("cat partners/shop/tests/golden/*.requests").says(
+        0,
+        &[r#""trace": "{attempt}", "size": {bytes}}"#, "PUT /presigned/url", "\n{file}\n", "PATCH /imports/made-up-id"],
+    );
     let report = test("--json").says(0, &["what was sent matches"]).json();
     let settled = waybill_tests::bundle_directory::fault(&report, "cut-after-commit").to_string();
     assert!(settled.contains("Completed("), "{settled}");

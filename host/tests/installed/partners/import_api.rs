@@ -91,7 +91,10 @@ impl State {
             Some(Mishap::Reply(reply)) => Some(reply),
             Some(Mishap::Lost) => None,
             Some(Mishap::Unanswered) => self.carry_out(request, most_rows).and(None),
-            None => Some(self.carry_out(request, most_rows).map_or(Reply::new(404, ""), |body| Reply::new(200, body.to_string()))),
+            None => Some(
+                self.carry_out(request, most_rows)
+                    .map_or(Reply::new(404, ""), |body| Reply::new(200, body.to_string())),
+            ),
         }
     }
 
@@ -104,19 +107,33 @@ impl State {
         let mut parts = request.target.strip_prefix("/imports/imp")?.split(['/', '=']);
         let import = self.imports.get_mut(parts.next()?.parse::<usize>().ok()?)?;
         match (request.method.as_str(), parts.next()) {
-            ("PUT", Some("rows")) => import.rows.extend(String::from_utf8_lossy(&request.body).lines().skip(1).map(str::to_owned)),
+            ("PUT", Some("rows")) => {
+                import.rows.extend(String::from_utf8_lossy(&request.body).lines().skip(1).map(str::to_owned))
+            }
             ("PATCH", None) if body["state"] == "closed" && import.rows.len() <= most_rows => import.commits += 1,
             ("GET", None) => import.asked += import.commits,
             ("GET", Some("errors" | "errors?cursor" | "errors?offset")) => {
                 // Until it is done, it knows of no errors.
-                let bad: Vec<_> = import.rows.iter().filter_map(|row| row.strip_suffix(",bad").filter(|_| import.asked > 1)).collect();
+                let bad: Vec<_> = import
+                    .rows
+                    .iter()
+                    .filter_map(|row| row.strip_suffix(",bad").filter(|_| import.asked > 1))
+                    .collect();
                 let at: usize = parts.next().unwrap_or("0").parse().ok()?;
                 let errors = Vec::from_iter(bad.get(at).map(|id| json!({ "id": id, "message": "no such name" })));
-                return Some(json!({ "errors": errors, "total": bad.len(), "next": (at + 1 < bad.len()).then_some(at + 1) }));
+                return Some(
+                    json!({ "errors": errors, "total": bad.len(), "next": (at + 1 < bad.len()).then_some(at + 1) }),
+                );
             }
             _ => return None,
         }
-        let state = if import.commits == 0 { "open" } else if import.asked > 1 { "done" } else { "queued" };
+        let state = if import.commits == 0 {
+            "open"
+        } else if import.asked > 1 {
+            "done"
+        } else {
+            "queued"
+        };
         Some(json!({ "state": state }))
     }
 }

@@ -51,7 +51,11 @@ async fn twenty_five_thousand_rows_are_imported_in_pieces() -> anyhow::Result<()
 
 async fn import_in_pieces(rows: usize, at_a_time: usize, meanwhile: &str) -> anyhow::Result<()> {
     let (acme, api) = (SftpPartner::new(&[]).await?, ImportApi::start(at_a_time).await?);
-    add_crm(&acme, &api.url(), &(guide("api.stage.create") + &guide("pieces =").replace("10000", &at_a_time.to_string())))?;
+    add_crm(
+        &acme,
+        &api.url(),
+        &(guide("api.stage.create") + &guide("pieces =").replace("10000", &at_a_time.to_string())),
+    )?;
     acme.ok(&format!(
         "psql $DB -c \"INSERT INTO source.contacts SELECT n, CASE WHEN n IN (2, 3, 5) THEN 'bad' ELSE 'good' END FROM generate_series(1, {rows}) n\""
     ));
@@ -69,11 +73,18 @@ async fn import_in_pieces(rows: usize, at_a_time: usize, meanwhile: &str) -> any
     assert!(api.state().has_met_all_mishaps());
     assert_eq!(api.taken(), (1..=rows).filter(|row| ![2, 3, 5].contains(row)).collect::<Vec<_>>());
 
-    let first = api.state().imports.iter().find(|one| one.commits == 1 && one.rows[0] == "1,good").unwrap().label.clone();
+    let first =
+        api.state().imports.iter().find(|one| one.commits == 1 && one.rows[0] == "1,good").unwrap().label.clone();
     acme.run(&format!("waybill job answers {first}")).says(0, &["no such name"]);
     acme.run("waybill partner balance crm").says(0, &["0 on the way, 3 refused, 0 owed"]).omits(&["in doubt"]);
-    acme.until("psql $DB -Atc \"SELECT array_agg(delivery_key) FROM problems WHERE closed_at IS NULL\"", &format!("{{{first}}}")).await?;
-    acme.ok(&format!("psql $DB -c \"UPDATE source.contacts SET name = 'good'\"; waybill job retry {first} --reason corrected"));
+    acme.until(
+        "psql $DB -Atc \"SELECT array_agg(delivery_key) FROM problems WHERE closed_at IS NULL\"",
+        &format!("{{{first}}}"),
+    )
+    .await?;
+    acme.ok(&format!(
+        "psql $DB -c \"UPDATE source.contacts SET name = 'good'\"; waybill job retry {first} --reason corrected"
+    ));
     acme.create_at("crm", "rest");
     acme.until("waybill row find 5", "accepted it").await?;
     assert_eq!(api.taken(), (1..=rows).collect::<Vec<_>>());
@@ -91,7 +102,10 @@ async fn only_a_jobs_own_id_settles_it_and_stops_its_replacement_also_after_a_re
     acme.ok("pg_dump --clean --exclude-schema source $DB >dump.sql");
     api.once("PATCH", Mishap::Lost);
     acme.becomes(&send(&acme, "late"), "OutcomeUnknown").await?;
-    acme.tells("late", "checked again").await?.says(0, &["OutcomeUnknown", "Your API gave it the id imp0"]).omits(&["to answer"]);
+    acme.tells("late", "checked again")
+        .await?
+        .says(0, &["OutcomeUnknown", "Your API gave it the id imp0"])
+        .omits(&["to answer"]);
     host.stop();
     api.state().imports[0].commits = 1;
     acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql; waybill database restored --reason backup");
@@ -125,7 +139,8 @@ async fn only_a_jobs_own_id_settles_it_and_stops_its_replacement_also_after_a_re
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_result_counts_only_with_all_its_pages() -> anyhow::Result<()> {
     let (acme, api) = (SftpPartner::new(&[]).await?, ImportApi::start(3).await?);
-    let by_offset = guide("api.stage.create").replace("cursor={cursor}", "offset={offset}").replace("next_page = \"next\"", "");
+    let by_offset =
+        guide("api.stage.create").replace("cursor={cursor}", "offset={offset}").replace("next_page = \"next\"", "");
     add_crm(&acme, &api.url(), &by_offset.replace("options = {", "options = { refused_count = 'total',"))?;
     for (old, new, words) in [
         ("after = \"progress\"", "# after", "when this result is complete"),
@@ -157,6 +172,11 @@ async fn a_result_counts_only_with_all_its_pages() -> anyhow::Result<()> {
     }
     assert_eq!(acme.count("job_answers"), 1);
     acme.run("waybill job explain failed").says(0, &["Its result needs a person"]);
+    acme.run("waybill status").says(4, &["Disputed", "the import may have failed"]);
+    acme.run(
+        "waybill answer dismiss $(psql $DB -Atc 'SELECT id FROM answers WHERE needs_person LIMIT 1') --reason old",
+    )
+    .says(4, &["ResultUnknown"]);
 
     acme.ok("waybill answer fetch crm");
     for key in keys {
@@ -199,7 +219,9 @@ async fn a_presigned_address_gets_no_credentials_and_the_commits_reply_is_an_ans
     acme.until("cat host.log", "the bundle is served").await?;
 
     // The API's own server demands our certificate, so an upload to it shows whether that is presented.
-    for (key, origin, words) in [("unlisted", unlisted.url(), "presigned_origins"), ("strict", api.url(), ""), ("denied", store.url(), "403")] {
+    for (key, origin, words) in
+        [("unlisted", unlisted.url(), "presigned_origins"), ("strict", api.url(), ""), ("denied", store.url(), "403")]
+    {
         *next.lock().unwrap() = (origin, "F1".to_owned());
         acme.becomes(&send(&acme, key), "Failed/NotDelivered").await?;
         acme.run("waybill partner show crm").says(0, &[words]);
@@ -209,11 +231,19 @@ async fn a_presigned_address_gets_no_credentials_and_the_commits_reply_is_an_ans
     acme.until("waybill job explain whole", "11 of 12 accepted").await?.says(0, &["feed F1"]);
     assert_eq!(api.commits("whole")[0].request.body, r#"{"document": "a\"b"}"#);
     assert!(unlisted.state().log.is_empty() && api.log().iter().all(|logged| logged.request.method != "PUT"));
-    assert!(store.log().iter().all(|logged| logged.request.header("Authorization").is_none() && logged.request.body.starts_with(b"id,name")));
+    assert!(
+        store
+            .log()
+            .iter()
+            .all(|logged| logged.request.header("Authorization").is_none()
+                && logged.request.body.starts_with(b"id,name"))
+    );
 
     next.lock().unwrap().1 = "x".repeat(2000);
     acme.becomes(&send(&acme, "garbled"), "OutcomeUnknown").await?;
-    acme.ok("waybill job reconcile garbled --outcome completed --reason asked --evidence call; waybill partner resume crm");
+    acme.ok(
+        "waybill job reconcile garbled --outcome completed --reason asked --evidence call; waybill partner resume crm",
+    );
     acme.until(NEEDS_PERSON, "the reply to the commit was lost").await?;
     host.stop();
     acme.run(&format!("pg_dump $DB >dump.sql; /usr/bin/grep -rl {SIGNATURE} .")).says(1, &[]);

@@ -166,7 +166,10 @@ fn json_xml_and_fixed_width_are_read_by_settings() -> anyhow::Result<()> {
     ] {
         let bundle = with_a_built_in_reader()?;
         let (head, _) = MANIFEST.split_once("row_columns").context("the manifest has no columns")?;
-        bundle.write("partner.toml", &(head.replace("\nbuiltin = 'csv'", &format!("\nbuiltin = '{reader}'")) + options))?;
+        bundle.write(
+            "partner.toml",
+            &(head.replace("\nbuiltin = 'csv'", &format!("\nbuiltin = '{reader}'")) + options),
+        )?;
         bundle.write("tests/answers/one", sample)?;
         bundle.write("tests/answers/one.findings", expected)?;
         says(&bundle.test(&[])?, 0, &["findings, cut off"]);

@@ -93,7 +93,11 @@ impl Lane {
         acme.short_leases();
         history::prepare(&acme);
         let ftps = if contract == history::FTPS { Some(FtpsServer::before(&acme.server).await?) } else { None };
-        let https = if [history::HTTPS, history::HTTPS_BY_ID].contains(&contract) { Some(HttpsApi::start(&acme).await?) } else { None };
+        let https = if [history::HTTPS, history::HTTPS_BY_ID].contains(&contract) {
+            Some(HttpsApi::start(&acme).await?)
+        } else {
+            None
+        };
         let login = match (&ftps, &https) {
             (Some(server), _) => format!("{} --pinned-certificate {}", server.login(), server.pin),
             (None, Some(server)) => server.address(),
@@ -109,7 +113,9 @@ impl Lane {
         if contract == history::HTTPS_BY_ID {
             let stages = "[api.stage.create]\nrequest = 'POST /uploads'\nbody = ''\nkeep.id = 'id'\n\
                           [api.stage.upload]\nrequest = 'PUT /uploads/{id}'\n[api.commit]\nbody = ''";
-            for (old, new) in [("[api.commit]", stages), ("/imports", "/uploads/{id}/commit"), ("/uploads/{key}", "/uploads/{id}")] {
+            for (old, new) in
+                [("[api.commit]", stages), ("/imports", "/uploads/{id}/commit"), ("/uploads/{key}", "/uploads/{id}")]
+            {
                 acme.edit("partners/acme/partner.toml", old, new);
             }
         }

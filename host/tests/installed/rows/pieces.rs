@@ -31,7 +31,8 @@ fn only_problem(acme: &SftpPartner, run: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn each_order_gets_its_file_and_the_run_is_one_line_that_is_green_only_when_all_have_arrived() -> anyhow::Result<()> {
+async fn each_order_gets_its_file_and_the_run_is_one_line_that_is_green_only_when_all_have_arrived()
+-> anyhow::Result<()> {
     let acme = warehouse().await?;
     acme.no_looks();
     let _host = acme.host().await?;

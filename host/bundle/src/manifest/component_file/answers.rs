@@ -138,7 +138,12 @@ impl WrittenAnswers {
         let name = match (&self.name, &self.route) {
             (Some(name), None) => name.clone(),
             (None, Some(route)) => format!("{route}/*"),
-            _ => return Err(("name", "set either `name`, for files in a folder, or `route`, for the result of an API".to_owned())),
+            _ => {
+                return Err((
+                    "name",
+                    "set either `name`, for files in a folder, or `route`, for the result of an API".to_owned(),
+                ));
+            }
         };
         let name = AnswerPattern::parse(&name)
             .map_err(|error| ("name", format!("the answers' name {name:?} cannot be used: {error}")))?;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::split::Split;
 use super::{ComponentFile, WrittenBuilder};
 use crate::document::{Document, DocumentError};
 use crate::text_template::TextTemplate;
@@ -37,15 +38,6 @@ pub struct DataMember {
     pub split: Option<Split>,
 }
 
-/// The most that one part may have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Split {
-    Rows(u64),
-    /// Counted as the part leaves, after compression and encryption.
-    Bytes(u64),
-}
-
 /// A member that the host writes, with a line for each data file. Without any text it is an empty trigger.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct FileList {
@@ -53,6 +45,9 @@ pub struct FileList {
     pub line: Option<TextTemplate>,
     pub footer: Option<TextTemplate>,
     pub line_ending: &'static str,
+    /// The builder that writes it in place of the host. Its query has a row for each data file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub written_by: Option<Box<DataMember>>,
 }
 
 impl Member {
@@ -60,6 +55,14 @@ impl Member {
         match &self.content {
             MemberContent::Data(data) => Some(data),
             MemberContent::List(_) => None,
+        }
+    }
+
+    /// How a builder makes it, from a query or from the list of the data files.
+    pub fn built(&self) -> Option<&DataMember> {
+        match &self.content {
+            MemberContent::Data(data) => Some(data),
+            MemberContent::List(list) => list.written_by.as_deref(),
         }
     }
 
@@ -84,15 +87,9 @@ pub(crate) struct WrittenMember {
     /// Read by `option_files`.
     #[serde(default, rename = "files")]
     _files: BTreeMap<String, String>,
-    split: Option<WrittenSplit>,
+    split: Option<Split>,
+    pieces: Option<Split>,
     list: Option<WrittenList>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct WrittenSplit {
-    rows: Option<u64>,
-    bytes: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -143,13 +140,9 @@ pub(crate) fn checked(
 impl WrittenMember {
     fn check(self, builder: ComponentFile, reads_all: bool, has_own_builder: bool) -> Result<Member, KeyFault> {
         let fault = |key, what: &str| Err((key, what.to_owned()));
-        let name = template("name", &self.name, &["part"])?;
-        let split = match self.split.map(|split| (split.rows, split.bytes)) {
-            None => None,
-            Some((Some(rows @ 1..), None)) => Some(Split::Rows(rows)),
-            Some((None, Some(bytes @ 1..))) => Some(Split::Bytes(bytes)),
-            Some(_) => return fault("split", "`split` needs either `rows` or `bytes`, with a number from 1 on"),
-        };
+        let name = template("name", &self.name, &["part", "value"])?;
+        let split = Split::checked(self.split, self.pieces, &name)?;
+        let (is_split, makes_pieces) = (split.is_some(), split.as_ref().is_some_and(|split| split.makes_pieces));
         let content = match (self.query, self.list) {
             (Some(_), Some(_)) => return fault("list", "a member has either a `query` or a `list`; remove one"),
             (None, None) => {
@@ -158,11 +151,8 @@ impl WrittenMember {
                     "this member has no content: add `query`, with the name of a query in destinations.toml, or `list`",
                 );
             }
-            (None, Some(_)) if has_own_builder => {
-                return fault("builder", "the host writes a list itself; remove `builder`");
-            }
             (None, Some(_)) if split.is_some() => return fault("split", "a list cannot be split; remove `split`"),
-            (None, Some(list)) => MemberContent::List(list.check()?),
+            (None, Some(list)) => MemberContent::List(list.check(has_own_builder.then_some(builder))?),
             (Some(_), None) if builder.builtin().is_some_and(|builtin| builtin.name == "file") => {
                 return fault(
                     "builder",
@@ -171,8 +161,10 @@ impl WrittenMember {
             }
             (Some(query), None) => MemberContent::Data(DataMember { query, builder, reads_all, split }),
         };
-        match (split.is_some(), name.has("part")) {
-            (true, false) => fault("name", "all parts of this member would have the same name; add {part} to it"),
+        match (is_split, name.has("part")) {
+            (true, false) if !makes_pieces && !self.name.contains("{day_serial") => {
+                fault("name", "all parts of this member would have the same name; add {part} to it")
+            }
             (false, true) => fault("name", "{part} is only for a member that is split; add `split`, or remove {part}"),
             _ if self.options.contains_key("query") => {
                 fault("options", "write `query` directly below [[member]], and not in its `options`")
@@ -183,11 +175,21 @@ impl WrittenMember {
 }
 
 impl WrittenList {
-    fn check(self) -> Result<FileList, KeyFault> {
+    fn check(self, builder: Option<ComponentFile>) -> Result<FileList, KeyFault> {
         const OF_A_FILE: [&str; 7] = ["name", "base_name", "rows", "bytes", "sha256", "md5", "part"];
         const OF_THE_SET: [&str; 3] = ["files", "rows", "bytes"];
         let parsed = |text: Option<String>, own: &[&str]| text.map(|text| template("list", &text, own)).transpose();
+        if builder.is_some()
+            && [&self.header, &self.line, &self.footer, &self.line_ending].iter().any(|one| one.is_some())
+        {
+            return Err((
+                "list",
+                "the builder writes all of this list; write `list = {}`, or remove `builder`".to_owned(),
+            ));
+        }
+        let of_files = |builder| DataMember { query: "files".to_owned(), builder, reads_all: false, split: None };
         Ok(FileList {
+            written_by: builder.map(of_files).map(Box::new),
             header: parsed(self.header, &OF_THE_SET)?,
             line: parsed(self.line, &OF_A_FILE)?,
             footer: parsed(self.footer, &OF_THE_SET)?,

@@ -43,7 +43,9 @@ impl Split {
                 fault("split", "`split` needs `rows`, `bytes` or both, with numbers from 1 on")
             }
             (split, None) => Ok(split),
-            (None, Some(one)) if (has_column && one.rows.or(one.bytes).is_some()) || !(has_column || one.has_size()) => {
+            (None, Some(one))
+                if (has_column && one.rows.or(one.bytes).is_some()) || !(has_column || one.has_size()) =>
+            {
                 fault("pieces", "`pieces` needs either `by`, or else `rows`, `bytes` or both, with numbers from 1 on")
             }
             (None, Some(one)) if one.rows > Some(MOST_ROWS) => {

@@ -8,8 +8,8 @@ use waybill_store::rows::owed::WhyOwed;
 
 use crate::action::Action;
 use crate::explain::Record;
-use crate::explain::partner_side::AnswerKind;
 use crate::explain::partly_accepted;
+use crate::explain::partner_side::AnswerKind;
 use crate::explain::step::Step;
 use crate::row_words;
 use crate::words::{counted, grouped};
@@ -217,5 +217,7 @@ fn step_of_piece(record: &Record) -> Option<Step> {
     } else {
         "Its file can no longer be sent. Give it up with its rows owed, and the next run builds them anew."
     };
-    record.keeps_rows_of_piece().then(|| Step::new(Action::GiveUp { job: (&record.job).into(), has_rows: true }, advice))
+    record
+        .keeps_rows_of_piece()
+        .then(|| Step::new(Action::GiveUp { job: (&record.job).into(), has_rows: true }, advice))
 }

@@ -18,15 +18,19 @@ pub(super) fn weigh(
 ) -> VerdictFacts {
     let has_it = |look: &&Listing| matches!(&look.found, Found::Present(entry) if entry.kind == DELIVERY);
     // An entry has the final name if it was found by our own words, and otherwise the id.
-    let has_its_id = |look: &&Listing| has_it(look) && matches!(&look.found, Found::Present(entry) if entry.name != look.at);
+    let has_its_id =
+        |look: &&Listing| has_it(look) && matches!(&look.found, Found::Present(entry) if entry.name != look.at);
     match (baseline.map(|look| &look.found), facts.publish) {
         // No other attempt has this id, and its import was open before the commit.
         (Some(Found::NotVisible { why }), _) if why == NO_ID_YET.text && looks.iter().any(has_it) => {
-            let is_tied = looks.iter().any(has_its_id) && matches!(facts.acceptance, Acceptance::None | Acceptance::KeyOnly { .. });
+            let is_tied = looks.iter().any(has_its_id)
+                && matches!(facts.acceptance, Acceptance::None | Acceptance::KeyOnly { .. });
             VerdictFacts { acceptance: if is_tied { Acceptance::Tied } else { facts.acceptance }, ..facts }
         }
         // Nothing could be observed before, so an agreed refusal is itself the partner's word that they have kept nothing.
-        (Some(Found::NotVisible { why }), Publish::Refused(_)) if why == NO_STATUS_ROUTE.text || why == NO_ID_YET.text => {
+        (Some(Found::NotVisible { why }), Publish::Refused(_))
+            if why == NO_STATUS_ROUTE.text || why == NO_ID_YET.text =>
+        {
             VerdictFacts { baseline: Baseline::Absent, final_name: FinalName::Absent, ..facts }
         }
         // The status route names the delivery, but neither an attempt nor its content.

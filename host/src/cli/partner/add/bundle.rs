@@ -191,7 +191,8 @@ impl Draft {
             }
             format!("[destination.queries.rows]\n{}\n\n", lines(&entries))
         });
-        let is_numbered = self.file.example().is_some() || self.file_name_within(extent).contains("{serial");
+        let is_numbered =
+            self.file.example().is_some() || waybill_rules::counting::is_numbered(&self.file_name_within(extent));
         let serial =
             if is_numbered { "# Files are numbered, and sent one at a time.\nserial = { first = 1 }\n" } else { "" };
         let files = if self.file.takes_finished_files() {

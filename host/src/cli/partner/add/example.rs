@@ -146,7 +146,9 @@ impl Example {
 
     /// True if the setting is the example's own, and not one for the builder.
     pub fn takes(&self, option: &str) -> bool {
-        (option == ANSWERS && self.answers.is_some()) || (option == RETURNS && self.returns.is_some()) || self.details.iter().any(|detail| detail.option == option)
+        (option == ANSWERS && self.answers.is_some())
+            || (option == RETURNS && self.returns.is_some())
+            || self.details.iter().any(|detail| detail.option == option)
     }
 
     /// Asks for the details that no option has given.
@@ -185,8 +187,9 @@ impl Example {
         let returns = returns.zip(given(options, RETURNS).filter(|name| *name != "none"));
         let table = if returns.is_some() { "[[answers]]" } else { "[answers]" };
         let readers = answers.into_iter().chain(returns);
-        let readers: Vec<_> =
-            readers.map(|((_, lines), name)| format!("\n{table}\nname = {}\n{}\n", Value::from(name), lines.trim_end())).collect();
+        let readers: Vec<_> = readers
+            .map(|((_, lines), name)| format!("\n{table}\nname = {}\n{}\n", Value::from(name), lines.trim_end()))
+            .collect();
         format!("\n[files]\ntemplate = \"{}\"\n{}", self.template.0, readers.concat())
     }
 

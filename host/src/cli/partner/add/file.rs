@@ -161,7 +161,7 @@ impl FileOptions {
             self.file_name = prompt.ask(&format!("What is each file called? [{}]", self.name(partner)), file_name)?;
         }
         let name = self.name(partner);
-        if contract.names_reused || name.contains("{key}") || name.contains("{serial") {
+        if contract.names_reused || name.contains("{key}") || waybill_rules::counting::is_numbered(&name) {
             return Ok(());
         }
         if name.contains('{') {

@@ -86,7 +86,7 @@ impl ScheduleOptions {
 pub(super) fn next_runs(destination: &Destination, name: &str, is_reused: bool) -> Result<Option<String>, UsageError> {
     let Some(schedule) = destination.rules.schedules.first() else { return Ok(None) };
     let (now, zone, mut names) = (waybill_telemetry::wall_clock(), schedule.zone(), BTreeSet::new());
-    let may_repeat = !is_reused && !name.contains("{key}") && !name.contains("{serial");
+    let may_repeat = !is_reused && !name.contains("{key}") && !waybill_rules::counting::is_numbered(name);
     let mut coming = schedule.after(now).zip(schedule.after(now).skip(1)).take(40).map(|(start, end)| {
         let scope = schedule.scope_of_period(&schedule.scope, [start, end]);
         filled_name(name, &destination.placeholder_values(end, &scope))

@@ -77,6 +77,7 @@ fn case(draft: &Draft, extent: Extent) -> anyhow::Result<String> {
         |parameter: &str| of_name.get(parameter).and_then(serde_json::Value::as_str).unwrap_or("sample").into();
     let scope: Table = draft.parameters().iter().map(|parameter| (parameter.clone(), sample(parameter))).collect();
     let final_name = Value::from(filled(&dated, |placeholder| match placeholder.split_once(':') {
+        Some((_, "A")) => "A".to_owned(),
         Some((_, digits)) => format!("{:0width$}", 1, width = digits.parse().unwrap_or(1)),
         None => if placeholder == "key" { "K-1" } else { "1" }.to_owned(),
     }));
