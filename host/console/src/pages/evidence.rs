@@ -12,7 +12,7 @@ use crate::widgets::text::{number, prose, times};
 
 pub(super) fn section(visit: &Visit<'_>, history: &JobHistory, zone: Option<&Zone>) -> Markup {
     let Some(authorized) = history.events.iter().find(|event| event.kind == "DeliveryAuthorized") else {
-        return html! { p.empty { "The record has no authorized delivery, so there is nothing to compare." } };
+        return html! { p.empty { "The record has no authorized delivery by this job itself, so there is nothing to compare." } };
     };
     let read = |event: &RecordedEvent| evidence_codes::from_stored(event.detail.clone()?).ok();
     let all: Vec<_> = history.events.iter().filter_map(|event| Some((event, read(event)?))).collect();

@@ -87,8 +87,14 @@ impl Record {
     }
 }
 
-/// Rewrites what the story of a run says about a file.
+/// Takes out of the story of a run or a piece what holds only for other jobs.
 pub(super) fn tell_run(record: &Record, mut story: Story) -> Story {
+    if record.keeps_rows_of_piece() {
+        // A new job would leave out the rows that this piece keeps.
+        story.next.retain(|step| {
+            !step.means.contains(cause::GIVE_ANOTHER_NAME) && !matches!(step.action, Some(Action::Create { .. }))
+        });
+    }
     let Some(pieces) = &record.conditions.pieces else { return story };
     let (job, key) = (&record.job, bounded(&record.job.delivery_key, NAME));
     story.headline = format!("{key} goes to {} in pieces: {}.", record.destination_name(), pieces.in_short());

@@ -44,6 +44,9 @@ pub struct Preview {
     /// The members leave together, in one archive.
     #[serde(default)]
     pub is_archive: bool,
+    /// The members are pieces, each of which is a delivery of its own.
+    #[serde(default)]
+    pub is_in_pieces: bool,
     /// The schedule whose next file this is, with the rows that exist now.
     pub schedule: Option<String>,
     /// The time of that run.
@@ -100,6 +103,7 @@ impl Preview {
                 Some(format!("These files leave together in the archive {} ({}).", self.file.name, self.file.size()))
             }
             1 => None,
+            files if self.is_in_pieces => Some(format!("These {files} pieces each leave by themselves, in any order.")),
             files => Some(format!("These {files} files leave as one set, in this order.")),
         };
         let wrapped = (self.files().iter().any(|file| file.is_wrapped))
@@ -244,6 +248,7 @@ pub async fn preview(
     };
     Ok(Preview {
         file,
+        is_in_pieces: bundle.manifest.pieces().is_some(),
         is_archive: built.single.is_some() && !members.is_empty(),
         members,
         run_at: trial.schedule.as_ref().map(|_| trial.at.into()),

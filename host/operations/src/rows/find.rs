@@ -98,7 +98,7 @@ pub async fn find(
     for record in &all {
         for digest in rows_with_label(pool, RowLabel::Word(&label).digest(&RowSecret::new(&record.secret.0))).await? {
             if wanted.iter().all(|(_, _, known)| *known != digest) {
-                wanted.push((record, format!("with the label {label}"), digest));
+                wanted.push((record, format!("that had the label {label} in one of its files"), digest));
             }
         }
     }

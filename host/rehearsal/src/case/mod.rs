@@ -455,7 +455,7 @@ impl Case {
         let is_set = !manifest.members().is_empty();
         let what = match (manifest.has(Part::Builder), &self.file) {
             _ if is_set && self.golden.is_some() => {
-                "the bundle builds a set: replace `golden` with a [[member]] for each file, with its `name` and `golden`"
+                "the bundle builds several files: replace `final_name` and `golden` with a [[member]] for each file, with its `name` and `golden`"
             }
             _ if !is_set && !self.members.is_empty() => "partner.toml has no members: use `final_name` and `golden`",
             (true, _) | (false, Some(_)) => return Ok(()),

@@ -21,7 +21,7 @@ SELECT jsonb_build_object(
                         WHEN page.state = 'contradicted' AND page.job IN (SELECT coalesce(run_id, job_id) FROM unread_results)
                             THEN 'The result of its import is missing or unreadable, so the import may have failed.'
                         WHEN page.state <> 'delivered' THEN (
-                            SELECT CASE WHEN page.state = 'dismissed' THEN format('%s dismissed it: %s', dismissed_by, dismissed_because)
+                            SELECT CASE WHEN page.state = 'dismissed' THEN dismissed_by || ' dismissed it: ' || coalesce(dismissed_because, '')
                                         WHEN state = page.state AND job_id IS NOT DISTINCT FROM page.job THEN why END
                             FROM problems WHERE id = page.problem OR (tenant_id = $1 AND delivery_key = page.key)
                             ORDER BY is_about_rows AND page.state = 'dismissed', closed_at DESC NULLS FIRST LIMIT 1) END)
