@@ -108,7 +108,7 @@ impl State {
         let import = self.imports.get_mut(parts.next()?.parse::<usize>().ok()?)?;
         match (request.method.as_str(), parts.next()) {
             ("PUT", Some("rows")) => {
-                import.rows.extend(String::from_utf8_lossy(&request.body).lines().skip(1).map(str::to_owned))
+                import.rows.extend(String::from_utf8_lossy(&request.body).lines().skip(1).map(str::to_owned));
             }
             ("PATCH", None) if body["state"] == "closed" && import.rows.len() <= most_rows => import.commits += 1,
             ("GET", None) => import.asked += import.commits,
