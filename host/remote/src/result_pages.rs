@@ -161,6 +161,16 @@ impl<'a> ResultPages<'a> {
             }
             None => true,
         };
+        // Without a total, a missing or misspelt `next_page` would make the first page look like the last.
+        if self.has_ended
+            && self.total.is_none()
+            && !is_empty
+            && reply.body.len() <= MAX_PARSED_BYTES
+            && let Ok(page) = serde_json::from_slice::<Value>(&reply.body)
+            && let Some(place) = sign_of_more(&page)
+        {
+            return Err(format!("announces another page at {place:?}, so set or correct `next_page`"));
+        }
         match self.total.filter(|total| self.has_ended && *total != self.items) {
             Some(total) => Err(format!("counts {total} entries, but its pages have {}", self.items)),
             None => Ok(is_empty),
@@ -243,4 +253,38 @@ fn next_link(header: &str) -> Option<String> {
     };
     let mut links = header.split('<').filter_map(|link| link.split_once('>'));
     links.find(|(_, parameters)| parameters.split(';').any(is_next)).map(|(address, _)| address.to_owned())
+}
+
+/// The place of a field, outside any list, by which APIs usually say that another page follows.
+fn sign_of_more(page: &Value) -> Option<String> {
+    const NAMES: &str = "next nextpage nextcursor nexttoken nextpagetoken nexturl nextlink odatanextlink nextrecordsurl \
+                         hasmore hasnext hasnextpage moreresult";
+    page.as_object()?.iter().find_map(|(name, value)| {
+        let letters = name.replace(|mark: char| !mark.is_ascii_alphabetic(), "").to_lowercase();
+        let is_set = value.as_bool() == Some(true)
+            || value.as_str().is_some_and(|text| !text.is_empty())
+            || value.as_u64() > Some(0);
+        if is_set && NAMES.split(' ').any(|known| known == letters) {
+            return Some(name.clone());
+        }
+        sign_of_more(value).map(|inner| format!("{name}.{inner}"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_page_that_announces_another_is_not_the_last() {
+        for (page, expected) in [
+            (json!({ "meta": { "nextCursor": "c2" } }), Some("meta.nextCursor")),
+            (json!({ "has_more": true }), Some("has_more")),
+            (json!({ "has_more": false, "next": null, "next_steps": "none", "errors": [{ "next": "x" }] }), None),
+        ] {
+            assert_eq!(sign_of_more(&page).as_deref(), expected);
+        }
+    }
 }
