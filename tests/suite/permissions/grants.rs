@@ -12,7 +12,8 @@ use Role::{Api, Corrector, Dispatcher, Reader, Reconciler, Recovery, Worker};
 use waybill_tests::SeededDatabase;
 
 /// They can only be read.
-const VIEWS: [&str; 11] = [
+const VIEWS: [&str; 12] = [
+    "unread_results",
     "answer_troubles",
     "awaited_statements",
     "concerns",
@@ -78,6 +79,7 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("answers", BUT_DISPATCHER, ""),
     ("job_answers", BUT_DISPATCHER, ""),
     ("answer_troubles", BUT_DISPATCHER, ""),
+    ("unread_results", BUT_DISPATCHER, ""),
     ("answer_readers", BUT_DISPATCHER, ""),
     ("answer_notices", &[Api], ""),
     ("answer_parts", &[Api], ""),

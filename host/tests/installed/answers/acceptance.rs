@@ -104,7 +104,7 @@ async fn the_banks_own_counts_and_its_blocks_decide_what_is_accepted() -> anyhow
         )
         .omits(&["out/statement"]);
     let returned = answer(&acme, "returned", "<Document><RtrInf/></Document>").await?;
-    acme.run(&format!("waybill answer show {returned}")).says(0, &["answer download", "row resend"]);
+    acme.run(&format!("waybill answer show {returned}")).says(0, &["answer download", "--refused KEY"]);
     Ok(())
 }
 

@@ -14,14 +14,15 @@ fn files_on(acme: &SftpPartner, date: &str) -> Vec<Value> {
 async fn an_expected_file_is_overdue_without_a_job_and_until_its_late_job_has_delivered_it() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
+    // A job that was canceled does not count as the file. It comes first, so that New Year does not become its deadline.
+    acme.ok("waybill destination disable acme --reason test; waybill job create --destination acme --key canceled");
+    acme.ok("waybill job cancel canceled; waybill destination enable acme --reason test");
+
     let (file, table) = ("partners/acme/destinations.toml", "[destination.expected]\ncron = '0 0 1 1 *'");
     acme.rule("acme", &format!("scope = []\n{table}\nwindow = 'soon'"));
     acme.run("waybill plugin inspect partners/acme").says(4, &["`window`"]);
     acme.edit(file, "window = 'soon'", "");
 
-    // A job that was canceled does not count as the file.
-    acme.ok("waybill destination disable acme --reason test; waybill job create --destination acme --key canceled");
-    acme.ok("waybill job cancel canceled; waybill destination enable acme --reason test");
     let due = daily_at_once(&acme).await?;
     let date = due.date().to_string();
     acme.until("waybill doctor", "No job was created for the file that was due")
