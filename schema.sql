@@ -740,7 +740,7 @@ CREATE TRIGGER announce_update AFTER UPDATE OF attention_since ON destinations F
 CREATE TRIGGER begin_row_rules AFTER INSERT ON destinations FOR EACH ROW WHEN ((new.rules ? 'rows'::text)) EXECUTE FUNCTION follow_row_rules();
 CREATE TRIGGER end_retirement AFTER UPDATE OF enabled ON destinations FOR EACH ROW WHEN ((new.enabled AND (NOT old.enabled))) EXECUTE FUNCTION end_retirement();
 CREATE TRIGGER follow_counting AFTER INSERT OR UPDATE OF rules ON destinations FOR EACH ROW EXECUTE FUNCTION follow_counting();
-CREATE TRIGGER follow_readers AFTER UPDATE OF rules ON destinations FOR EACH ROW WHEN (((old.rules #> '{answers,digest}'::text[]) IS DISTINCT FROM (new.rules #> '{answers,digest}'::text[]))) EXECUTE FUNCTION follow_readers();
+CREATE TRIGGER follow_readers AFTER UPDATE OF rules ON destinations FOR EACH ROW WHEN (((old.rules -> 'answers'::text) IS DISTINCT FROM (new.rules -> 'answers'::text))) EXECUTE FUNCTION follow_readers();
 CREATE TRIGGER follow_row_rules AFTER UPDATE OF rules ON destinations FOR EACH ROW WHEN (((new.rules -> 'rows'::text) IS DISTINCT FROM (old.rules -> 'rows'::text))) EXECUTE FUNCTION follow_row_rules();
 CREATE TRIGGER follow_rules AFTER INSERT OR UPDATE OF rules ON destinations FOR EACH ROW EXECUTE FUNCTION follow_rules();
 CREATE TRIGGER forget_refused_login AFTER UPDATE OF attention_since, one_session_until ON destinations FOR EACH ROW WHEN ((new.attention_since IS NULL)) EXECUTE FUNCTION forget_refused_login();
@@ -6020,7 +6020,7 @@ BEGIN
     FROM answer_readers_in(NEW.rules) AS one WHERE destination_id = NEW.id AND key = reader_key(one);
     -- Unreadable answers that nobody has dismissed are read again after any change. Waybill itself dismisses only halves.
     UPDATE answers SET read_at = NULL, outcome = NULL, reading = NULL
-    WHERE new_keys <> '{}' AND destination_id = NEW.id
+    WHERE new_keys <> '{}' AND destination_id = NEW.id AND OLD.rules #> '{answers,digest}' IS DISTINCT FROM NEW.rules #> '{answers,digest}'
       AND ((outcome = 'other_kind' AND cardinality(new_keys) > 1) OR (has_added AND outcome = 'unreadable' AND dismissed_by <> 'Waybill')
            -- Wrong settings may have found nothing in a file with returns.
            OR (outcome = 'read' AND NOT EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id OFFSET 0)))

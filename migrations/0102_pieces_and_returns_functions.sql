@@ -471,7 +471,7 @@ BEGIN
     FROM answer_readers_in(NEW.rules) AS one WHERE destination_id = NEW.id AND key = reader_key(one);
     -- Unreadable answers that nobody has dismissed are read again after any change. Waybill itself dismisses only halves.
     UPDATE answers SET read_at = NULL, outcome = NULL, reading = NULL
-    WHERE new_keys <> '{}' AND destination_id = NEW.id
+    WHERE new_keys <> '{}' AND destination_id = NEW.id AND OLD.rules #> '{answers,digest}' IS DISTINCT FROM NEW.rules #> '{answers,digest}'
       AND ((outcome = 'other_kind' AND cardinality(new_keys) > 1) OR (has_added AND outcome = 'unreadable' AND dismissed_by <> 'Waybill')
            -- Wrong settings may have found nothing in a file with returns.
            OR (outcome = 'read' AND NOT EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id OFFSET 0)))
@@ -2994,7 +2994,7 @@ CREATE OR REPLACE TRIGGER replace_unreadable_answer AFTER UPDATE OF outcome ON a
     WHEN (NEW.stands_for IS NOT NULL AND NEW.outcome = 'read') EXECUTE FUNCTION replace_unreadable_answer();
 
 CREATE OR REPLACE TRIGGER follow_readers AFTER UPDATE OF rules ON destinations FOR EACH ROW
-    WHEN (OLD.rules #> '{answers,digest}' IS DISTINCT FROM NEW.rules #> '{answers,digest}') EXECUTE FUNCTION follow_readers();
+    WHEN (OLD.rules -> 'answers' IS DISTINCT FROM NEW.rules -> 'answers') EXECUTE FUNCTION follow_readers();
 
 CREATE OR REPLACE VIEW answer_troubles AS
 SELECT 'answer_needs_person' AS kind, destination_id, NULL::uuid AS job_id, name AS subject, id AS answer_id FROM answers WHERE needs_person

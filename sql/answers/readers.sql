@@ -58,7 +58,7 @@ BEGIN
     FROM answer_readers_in(NEW.rules) AS one WHERE destination_id = NEW.id AND key = reader_key(one);
     -- Unreadable answers that nobody has dismissed are read again after any change. Waybill itself dismisses only halves.
     UPDATE answers SET read_at = NULL, outcome = NULL, reading = NULL
-    WHERE new_keys <> '{}' AND destination_id = NEW.id
+    WHERE new_keys <> '{}' AND destination_id = NEW.id AND OLD.rules #> '{answers,digest}' IS DISTINCT FROM NEW.rules #> '{answers,digest}'
       AND ((outcome = 'other_kind' AND cardinality(new_keys) > 1) OR (has_added AND outcome = 'unreadable' AND dismissed_by <> 'Waybill')
            -- Wrong settings may have found nothing in a file with returns.
            OR (outcome = 'read' AND NOT EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id OFFSET 0)))
@@ -69,7 +69,7 @@ END $$;
 COMMENT ON FUNCTION follow_readers IS 'Notes when a reader was added, and lets the readers try the kept files that none has read so far.';
 
 CREATE TRIGGER follow_readers AFTER UPDATE OF rules ON destinations FOR EACH ROW
-    WHEN (OLD.rules #> '{answers,digest}' IS DISTINCT FROM NEW.rules #> '{answers,digest}') EXECUTE FUNCTION follow_readers();
+    WHEN (OLD.rules -> 'answers' IS DISTINCT FROM NEW.rules -> 'answers') EXECUTE FUNCTION follow_readers();
 
 CREATE FUNCTION answer_waits(destination uuid, of_job uuid, ends_after timestamptz DEFAULT NULL, ends_before timestamptz DEFAULT 'infinity')
 RETURNS TABLE (job uuid, sent_at timestamptz, period interval, began_at timestamptz, is_silent boolean, silent_for tstzmultirange, lacks_answer boolean)
