@@ -44,7 +44,7 @@ async fn a_throttled_commit_and_a_lost_reply_need_nobody_and_three_refused_rows_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "the same at full size"]
+#[ignore = "make test-all"]
 async fn twenty_five_thousand_rows_are_imported_in_pieces() -> anyhow::Result<()> {
     import_in_pieces(25_000, 10_000, "true").await
 }
