@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-all quick upgrade-check check mutants-sql services plugins prepare lint deny clean-services package dist dist-check package-check chart-check examples simulation crash-matrix chaos fuzz mysql-check large-object-check scale-check bench bench-quick bench-api bench-console screenshots
+.PHONY: help demo test test-all quick upgrade-check check mutants-sql services plugins prepare lint deny clean-services package dist dist-check package-check chart-check examples simulation crash-matrix chaos fuzz mysql-check large-object-check scale-check plan-check bench bench-quick bench-api bench-console screenshots
 
 # What `cargo clippy -- -D warnings` sets. With it, `cargo doc` takes our crates as clippy has checked them, and does not check them again.
 AS_CLIPPY = RUSTC_WORKSPACE_WRAPPER=$$(rustc --print sysroot)/bin/clippy-driver CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__
@@ -75,6 +75,12 @@ large-object-check: ## A file of more than 5 GiB, in parts to MinIO. Needs micro
 
 scale-check: ## The pages that the frequent statements read at ten million jobs.
 	@tests/long.sh --run-ignored only store::large::
+
+plan-check: ## The work of each statement about rows and answers at two sizes, with no, fresh and stale statistics.
+	@tests/setup.sh packages
+	@tests/setup.sh bench
+	@cargo build --release --bin waybill
+	@target/bench/python/bin/python -B tests/bench/plans.py $(ARGUMENTS)
 
 bench: ## All of docs/reference/benchmarks.md, or some groups: ARGUMENTS="files rows". About 35 minutes.
 	@tests/setup.sh

@@ -1,4 +1,4 @@
--- The schema that the files in migrations/ lead to: first the tables, then the views, then the functions, each by name.
+-- The schema that the files in migrations/ lead to: the tables, views, types and functions, each by name.
 --
 -- `make prepare` generates this file. To change the schema, edit sql/ or add a migration, and run that command.
 -- The file is for reading. Only `waybill migrate` sets a database up, and it also inserts the rows of the `allowed_*` tables.
@@ -800,12 +800,13 @@ CREATE TABLE events (
     -- When.
     recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
 );
+ALTER TABLE ONLY events ALTER COLUMN detail SET STATISTICS 0;
 ALTER TABLE events ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE events ADD CONSTRAINT events_pkey PRIMARY KEY (id);
 CREATE INDEX ix_events_contradicted ON events USING btree (job_id) WHERE (type = 'job.contradicted'::text);
 CREATE INDEX ix_events_position ON events USING btree ("position", id);
 CREATE TRIGGER open_problem AFTER INSERT ON events FOR EACH ROW WHEN (((new.type = ANY (ARRAY['job.outcome_unknown'::text, 'job.contradicted'::text, 'job.deadline_missed'::text])) OR ((new.type = 'job.ended'::text) AND ((new.detail ->> 'status'::text) = ANY (ARRAY['Failed'::text, 'Rejected'::text]))))) EXECUTE FUNCTION open_problem();
-CREATE TRIGGER reopen_rows AFTER INSERT ON events FOR EACH ROW WHEN ((new.type = 'job.contradicted'::text)) EXECUTE FUNCTION reopen_rows();
+CREATE TRIGGER review_contradicted AFTER INSERT ON events FOR EACH ROW WHEN ((new.type = 'job.contradicted'::text)) EXECUTE FUNCTION follow_contradiction();
 GRANT SELECT ON events TO waybill_api, waybill_dispatcher, waybill_reader;
 
 -- The next file that each destination expects.
@@ -847,6 +848,7 @@ CREATE TABLE export_attempt_events (
     -- When it was recorded, by the database's clock.
     recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
 );
+ALTER TABLE ONLY export_attempt_events ALTER COLUMN detail SET STATISTICS 0;
 ALTER TABLE export_attempt_events ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE export_attempt_events ADD CONSTRAINT ck_export_attempt_events CHECK (event_is_consistent(kind, version, worker_id, observed_by, detail)) NOT VALID;
 ALTER TABLE export_attempt_events ADD CONSTRAINT export_attempt_events_pkey PRIMARY KEY (id);
@@ -977,29 +979,21 @@ CREATE INDEX ix_export_jobs_woken ON export_jobs USING btree (woken_at) WHERE (s
 CREATE UNIQUE INDEX uq_export_jobs_none_after_found ON export_jobs USING btree (tenant_id, replaces_job_id) WHERE ((replaces_job_id IS NOT NULL) AND ((status <> ALL (ARRAY['Canceled'::text, 'Rejected'::text, 'Stopped'::text, 'Failed'::text, 'Completed'::text])) OR (failure_reason = 'OriginalDelivered'::text)));
 CREATE UNIQUE INDEX uq_export_jobs_one_replacement ON export_jobs USING btree (tenant_id, replaces_job_id) WHERE ((replaces_job_id IS NOT NULL) AND (status <> ALL (ARRAY['Canceled'::text, 'Rejected'::text, 'Stopped'::text, 'Failed'::text])));
 CREATE UNIQUE INDEX uq_export_jobs_original_key ON export_jobs USING btree (tenant_id, delivery_key) WHERE (replaces_job_id IS NULL);
-CREATE TRIGGER advance_set AFTER UPDATE OF status ON export_jobs FOR EACH ROW WHEN (((new.status <> old.status) AND (new.status <> ALL (ARRAY['Running'::text, 'Delivering'::text])))) EXECUTE FUNCTION advance_set();
 CREATE TRIGGER announce_insert AFTER INSERT ON export_jobs FOR EACH ROW EXECUTE FUNCTION announce_job();
 CREATE TRIGGER announce_replacement AFTER INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION announce_replacement();
-CREATE TRIGGER announce_update AFTER UPDATE OF status ON export_jobs FOR EACH ROW WHEN ((new.status <> old.status)) EXECUTE FUNCTION announce_job();
 CREATE TRIGGER bind_replacement_to_queries AFTER INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION bind_replacement_to_queries();
-CREATE TRIGGER discard_kept_file AFTER UPDATE OF version ON export_jobs FOR EACH ROW WHEN (((new.version <> old.version) AND (new.purged_at IS NULL))) EXECUTE FUNCTION discard_kept_file();
-CREATE TRIGGER end_name_wait AFTER UPDATE OF status, version ON export_jobs FOR EACH ROW WHEN ((((new.status <> old.status) AND (new.status <> ALL (ARRAY['Queued'::text, 'Running'::text, 'Delivering'::text]))) OR (new.version <> old.version))) EXECUTE FUNCTION end_name_wait();
+CREATE TRIGGER follow_job AFTER UPDATE OF status, version, destination_id ON export_jobs FOR EACH ROW EXECUTE FUNCTION follow_job();
+CREATE TRIGGER guard_delivery BEFORE UPDATE OF status, publish_intended_at ON export_jobs FOR EACH ROW EXECUTE FUNCTION guard_delivery();
 CREATE TRIGGER guard_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN (((new.standing_order_id IS NULL) AND (new.occurrence IS NULL) AND (new.member_of IS NULL) AND (new.resends IS NULL) AND (new.piece_of IS NULL))) EXECUTE FUNCTION guard_export_jobs_insert();
-CREATE TRIGGER guard_kept_file BEFORE UPDATE OF status ON export_jobs FOR EACH ROW WHEN (((old.status = 'Running'::text) AND (new.status = 'Delivering'::text))) EXECUTE FUNCTION guard_kept_file();
 CREATE TRIGGER guard_partly_accepted_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_partly_accepted();
-CREATE TRIGGER guard_partly_accepted_update BEFORE UPDATE OF status, publish_intended_at ON export_jobs FOR EACH ROW WHEN ((((new.status = 'Failed'::text) AND (old.status = ANY (ARRAY['Completed'::text, 'OutcomeUnknown'::text]))) OR ((new.replaces_job_id IS NOT NULL) AND (old.publish_intended_at IS NULL) AND (new.publish_intended_at IS NOT NULL)))) EXECUTE FUNCTION guard_partly_accepted();
 CREATE TRIGGER guard_purged_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_purged();
 CREATE TRIGGER guard_purged_update BEFORE UPDATE ON export_jobs FOR EACH ROW WHEN ((old.purged_at IS NOT NULL)) EXECUTE FUNCTION guard_purged();
 CREATE TRIGGER guard_replacement BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_replacement();
 CREATE TRIGGER guard_retired_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN (((new.status = 'Queued'::text) AND ((COALESCE(new.member_of, new.piece_of) IS NULL) OR (new.replaces_job_id IS NOT NULL)))) EXECUTE FUNCTION guard_retired();
 CREATE TRIGGER guard_retired_move BEFORE UPDATE OF destination_id ON export_jobs FOR EACH ROW WHEN ((new.destination_id <> old.destination_id)) EXECUTE FUNCTION guard_retired();
-CREATE TRIGGER guard_rows BEFORE UPDATE OF status ON export_jobs FOR EACH ROW WHEN (((old.status = 'Running'::text) AND (new.status = 'Delivering'::text))) EXECUTE FUNCTION guard_rows();
 CREATE TRIGGER guard_update BEFORE UPDATE ON export_jobs FOR EACH ROW WHEN (((new.delivery_forgotten = old.delivery_forgotten) AND (new.purged_at IS NULL) AND ((new.completed_by_pieces IS NULL) OR (old.completed_by_pieces IS NOT NULL)))) EXECUTE FUNCTION guard_export_jobs_update();
 CREATE TRIGGER hold_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.standing_order_id IS NOT NULL)) EXECUTE FUNCTION hold_standing_order();
 CREATE TRIGGER hold_update BEFORE UPDATE OF status, version, stop_request_id, publish_intended_at ON export_jobs FOR EACH ROW WHEN (((new.status <> 'Completed'::text) AND (new.purged_at IS NULL))) EXECUTE FUNCTION hold_job();
-CREATE TRIGGER keep_order AFTER UPDATE OF status, destination_id ON export_jobs FOR EACH ROW WHEN ((((new.status <> old.status) AND (new.status <> ALL (ARRAY['Queued'::text, 'Delivering'::text]))) OR (new.destination_id <> old.destination_id))) EXECUTE FUNCTION keep_order();
-CREATE TRIGGER quote_job AFTER UPDATE OF status ON export_jobs FOR EACH ROW WHEN (((old.status = 'Running'::text) AND (new.status = 'Delivering'::text))) EXECUTE FUNCTION quote_job();
-CREATE TRIGGER reopen_rows AFTER UPDATE OF status ON export_jobs FOR EACH ROW WHEN (((new.status <> old.status) AND ((old.status = ANY (ARRAY['Completed'::text, 'Failed'::text, 'OutcomeUnknown'::text])) OR (new.failure_reason = 'OriginalDelivered'::text)))) EXECUTE FUNCTION reopen_rows();
 ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_member_of_fkey FOREIGN KEY (member_of) REFERENCES export_jobs(id);
 ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_resends_fkey FOREIGN KEY (resends) REFERENCES export_jobs(id);
 ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_standing_order_id_fkey FOREIGN KEY (standing_order_id) REFERENCES standing_orders(id);
@@ -2825,6 +2819,21 @@ UNION ALL
 GRANT SELECT ON waiting_for_people TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+-- One statement of an answer, as a host reports it to store_findings.
+CREATE TYPE finding AS (
+	number integer,
+	quote text,
+	quoted_as text,
+	subject text,
+	digest uuid,
+	words text[],
+	counted bigint,
+	result text,
+	code text,
+	reason text,
+	is_notice boolean
+);
+
 CREATE FUNCTION public.abandon_skip(named bigint) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
@@ -2867,69 +2876,13 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION add_earlier_quotes(destination uuid) FROM PUBLIC;
 
--- Sorts findings with consecutive numbers into the parts of an answer. False if another reading has begun.
+-- Does store_findings for findings in JSON, as hosts of 0.3.0 send them.
 CREATE FUNCTION public.add_findings(of_answer uuid, token uuid, findings jsonb) RETURNS boolean
-    LANGUAGE plpgsql SECURITY DEFINER
+    LANGUAGE sql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
-DECLARE
-    answer answers;
-    kinds text[];
-    unquoted uuid[];
-    carried jsonb;
-    parts jsonb := '{}'::jsonb;
-    named record;
-BEGIN
-    SELECT * INTO answer FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE;
-    IF NOT FOUND THEN
-        RETURN false;
-    END IF;
-    kinds := ARRAY(SELECT jsonb_array_elements_text(answer.rules -> 'tie_by') WHERE answer.about_job IS NULL);
-    unquoted := ARRAY(SELECT (one ->> 'digest')::uuid FROM jsonb_array_elements(findings) AS one
-                      WHERE 'rows' = ANY (kinds) AND one ->> 'quote' IS NULL AND one ->> 'subject' = 'row');
-    SELECT jsonb_object_agg(digest, jobs::text) INTO carried
-    FROM (SELECT * FROM jobs_with_rows(unquoted) WHERE NOT answer.rules ? 'quotes_labels'
-          UNION ALL
-          SELECT * FROM jobs_with_labels(unquoted) WHERE answer.rules ? 'quotes_labels') AS found;
-    FOR named IN
-        SELECT quote, quoted_as, CASE WHEN quote IS NULL AND subject = 'row' AND 'rows' = ANY (kinds) AND answer.rules ->> 'query' IS NOT NULL
-                                      THEN coalesce(carried ->> digest, '{}') END AS jobs,
-               array_agg(number) AS numbers
-        FROM jsonb_to_recordset(findings) AS one (number integer, quote text, quoted_as text, subject text, digest text)
-        GROUP BY 1, 2, 3 ORDER BY min(number)
-    LOOP
-        parts := parts || jsonb_build_object(
-            part_for(answer, named.quote, CASE WHEN named.quoted_as IS NULL THEN kinds ELSE ARRAY[named.quoted_as] END, named.jobs::uuid[])
-                || ' ' || named.numbers[1], named.numbers);
-    END LOOP;
-    WITH finding AS MATERIALIZED (
-        SELECT one.*, split_part(part.key, ' ', 1)::bigint AS part_id
-        FROM jsonb_each(parts) AS part, jsonb_array_elements_text(part.value) AS member
-        CROSS JOIN LATERAL jsonb_to_record(findings -> (member::integer - (findings #>> '{0,number}')::integer))
-            AS one (number integer, subject text, digest uuid, words text[], result text, code text, reason text, counted bigint, is_notice boolean)),
-    added AS (
-        INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason)
-        SELECT part_id, number, subject = 'group', digest, result, code, words, reason FROM finding WHERE subject IN ('row', 'line', 'group')),
-    noticed AS (INSERT INTO answer_notices (part_id, number, code, reason) SELECT part_id, number, code, reason FROM finding WHERE is_notice),
-    worst AS (
-        SELECT DISTINCT ON (part_id) part_id, result, code, reason FROM finding WHERE subject = 'file' ORDER BY part_id, severity(result) DESC, number),
-    summed AS (
-        SELECT part_id, count(*) FILTER (WHERE subject IN ('row', 'line', 'group')) AS named_rows,
-               count(*) FILTER (WHERE subject IN ('row', 'line', 'group') AND result = 'refused') AS refusals,
-               max(counted) FILTER (WHERE subject = 'total') AS total, sum(counted) FILTER (WHERE result = 'accepted') AS accepted,
-               sum(counted) FILTER (WHERE subject = 'count' AND result = 'received') AS pending, sum(counted) FILTER (WHERE result = 'refused') AS refused
-        FROM finding GROUP BY part_id)
-    UPDATE answer_parts AS part
-    SET named_rows = part.named_rows + summed.named_rows, refusals = part.refusals + summed.refusals,
-        counted_rows = greatest(counted_rows, total), counted_accepted = coalesce(counted_accepted + accepted, counted_accepted, accepted),
-        counted_pending = coalesce(counted_pending + pending, counted_pending, pending),
-        counted_refused = coalesce(counted_refused + refused, counted_refused, refused),
-        file_result = CASE WHEN severity(worst.result) > severity(file_result) THEN worst.result ELSE file_result END,
-        file_code = CASE WHEN severity(worst.result) > severity(file_result) THEN worst.code ELSE file_code END,
-        file_reason = CASE WHEN severity(worst.result) > severity(file_result) THEN worst.reason ELSE file_reason END
-    FROM summed LEFT JOIN worst USING (part_id) WHERE part.id = summed.part_id;
-    RETURN true;
-END $$;
+    SELECT store_findings(of_answer, token, ARRAY(SELECT one FROM jsonb_populate_recordset(NULL::finding, findings) AS one))
+$$;
 REVOKE ALL ON FUNCTION add_findings(of_answer uuid, token uuid, findings jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION add_findings TO waybill_worker;
 
@@ -3204,22 +3157,21 @@ REVOKE ALL ON FUNCTION advance_expected_file(destination uuid, seen_definition j
 GRANT ALL ON FUNCTION advance_expected_file TO waybill_recovery;
 
 -- Lets a set or a run go on when one of its jobs ends.
-CREATE FUNCTION public.advance_set() RETURNS trigger
-    LANGUAGE plpgsql SECURITY DEFINER
-    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+CREATE FUNCTION public.advance_set(former public.export_jobs, changed public.export_jobs) RETURNS void
+    LANGUAGE plpgsql
     AS $$
 DECLARE
-    of_set uuid := set_of(NEW);
+    of_set uuid := set_of(changed);
 BEGIN
-    IF NEW.piece_of IS NOT NULL THEN
-        PERFORM end_piece(NEW, OLD.status);
+    IF changed.piece_of IS NOT NULL THEN
+        PERFORM end_piece(changed, former.status);
     END IF;
     -- A job that returns to the queue has its own wake-up, with its own delay. The set's job returns once it has built the files.
-    IF of_set IS NOT NULL AND (NEW.status <> 'Queued' OR (NEW.member_of IS NULL AND NOT set_has_begun(of_set))) THEN
+    IF of_set IS NOT NULL AND (changed.status <> 'Queued' OR (changed.member_of IS NULL AND NOT set_has_begun(of_set))) THEN
         PERFORM wake_set(of_set);
     END IF;
-    RETURN NULL;
 END $$;
+REVOKE ALL ON FUNCTION advance_set(former export_jobs, changed export_jobs) FROM PUBLIC;
 
 -- Writes an event, and an outbox row for each webhook that gets it.
 CREATE FUNCTION public.announce(what text, tenant uuid, destination uuid, job uuid, about jsonb) RETURNS void
@@ -3367,7 +3319,7 @@ END $$;
 REVOKE ALL ON FUNCTION announce_incidents(quiet interval, longest interval) FROM PUBLIC;
 GRANT ALL ON FUNCTION announce_incidents TO waybill_recovery;
 
--- Announces the new state of a job.
+-- Announces a new job.
 CREATE FUNCTION public.announce_job() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
@@ -4796,6 +4748,7 @@ REVOKE ALL ON FUNCTION debts_in(of_record integer) FROM PUBLIC;
 -- The debts of a piece's batch. It looks them up by their keys, because thousands of other batches may have debts too.
 CREATE FUNCTION public.debts_of_piece(batch public.row_batches) RETURNS TABLE(key uuid, why text, needs_person boolean, is_carried boolean)
     LANGUAGE plpgsql STABLE ROWS 10
+    SET enable_seqscan TO 'off'
     AS $$
 BEGIN
     IF batch.returned_at IS NULL AND NOT batch.was_passed AND NOT batch.has_debts THEN
@@ -4875,6 +4828,7 @@ GRANT ALL ON FUNCTION decide_rows_of TO waybill_api;
 CREATE FUNCTION public.delivered_until(of_record integer, scope bytea) RETURNS timestamp with time zone
     LANGUAGE plpgsql STABLE SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    SET enable_seqscan TO 'off'
     AS $$
 DECLARE
     first_unsettled timestamptz;
@@ -5080,26 +5034,25 @@ GRANT ALL ON FUNCTION disabled_by_recovery TO waybill_api, waybill_corrector, wa
 
 -- Discards the kept file, and its approval, when an edit changes what the file was built from. The need for an approval
 -- follows the job to another destination.
-CREATE FUNCTION public.discard_kept_file() RETURNS trigger
-    LANGUAGE plpgsql SECURITY DEFINER
-    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+CREATE FUNCTION public.discard_kept_file(former public.export_jobs, changed public.export_jobs) RETURNS void
+    LANGUAGE plpgsql
     AS $$
 BEGIN
-    IF coalesce(OLD.resends, OLD.piece_of, set_of(OLD)) IS NOT NULL
-       OR (SELECT last_piece FROM deliveries WHERE tenant_id = OLD.tenant_id AND delivery_key = OLD.delivery_key) IS NOT NULL THEN
-        RAISE EXCEPTION 'job % sends a file that was built before, so its terms cannot change', OLD.id USING ERRCODE = 'WB004';
-    ELSIF (NEW.scope, NEW.destination_id) <> (OLD.scope, OLD.destination_id) THEN
-        IF OLD.destination_id <> NEW.destination_id
-           AND (keeping_rules_of(OLD) @> '{"approval": true}' OR (SELECT needs_second_person FROM kept_files WHERE job_id = OLD.id)) THEN
+    IF coalesce(former.resends, former.piece_of, set_of(former)) IS NOT NULL
+       OR (SELECT last_piece FROM deliveries WHERE tenant_id = former.tenant_id AND delivery_key = former.delivery_key) IS NOT NULL THEN
+        RAISE EXCEPTION 'job % sends a file that was built before, so its terms cannot change', former.id USING ERRCODE = 'WB004';
+    ELSIF (changed.scope, changed.destination_id) <> (former.scope, former.destination_id) THEN
+        IF former.destination_id <> changed.destination_id
+           AND (keeping_rules_of(former) @> '{"approval": true}' OR (SELECT needs_second_person FROM kept_files WHERE job_id = former.id)) THEN
             UPDATE deliveries
-            SET carried_rules = jsonb_strip_nulls(jsonb_build_object('approval', true, 'independent_approver', keeping_rules_of(OLD) -> 'independent_approver'))
-            WHERE tenant_id = OLD.tenant_id AND delivery_key = OLD.delivery_key;
+            SET carried_rules = jsonb_strip_nulls(jsonb_build_object('approval', true, 'independent_approver', keeping_rules_of(former) -> 'independent_approver'))
+            WHERE tenant_id = former.tenant_id AND delivery_key = former.delivery_key;
         END IF;
-        DELETE FROM kept_files WHERE job_id = OLD.id;
-        DELETE FROM content_digests WHERE job_id = OLD.id;
+        DELETE FROM kept_files WHERE job_id = former.id;
+        DELETE FROM content_digests WHERE job_id = former.id;
     END IF;
-    RETURN NULL;
 END $$;
+REVOKE ALL ON FUNCTION discard_kept_file(former export_jobs, changed export_jobs) FROM PUBLIC;
 
 -- A person decides that an answer needs nothing more. Its parts that are tied keep counting.
 CREATE FUNCTION public.dismiss_answer(tenant uuid, of_answer uuid, person text, reason text) RETURNS text
@@ -5247,7 +5200,9 @@ BEGIN
     -- Nothing comes back from a file that has failed.
     ELSIF part.named_rows > 0 AND part.tied_by <> 'request' AND NOT answer.rules ? 'reads_returns' AND public.labels_fit_another_file(job, part.id) THEN
         RETURN 'fits_several';
-    ELSIF part.named_rows > 0 AND part.tied_by NOT IN ('rows', 'labels') AND (is_shared OR part.file_result IS NULL) THEN
+    ELSIF part.named_rows > 0 AND part.tied_by NOT IN ('rows', 'labels') AND (is_shared OR part.file_result IS NULL)
+          -- Only a record of rows can show a stranger.
+          AND answer.rules ->> 'query' IS NOT NULL THEN
         named := public.count_named_rows(job, ARRAY[part.id], answer.rules ->> 'query');
         RETURN CASE WHEN named.own = 0 AND named.strangers > 0 AND NOT EXISTS (SELECT FROM public.labeled_rows(job, part.id)) THEN 'other_rows' END;
     END IF;
@@ -5336,20 +5291,19 @@ REVOKE ALL ON FUNCTION end_login_turn(destination uuid, who uuid, presented byte
 GRANT ALL ON FUNCTION end_login_turn TO waybill_recovery, waybill_worker;
 
 -- Takes a job out of the line for its name, and wakes the next. An edit may give the job another name.
-CREATE FUNCTION public.end_name_wait() RETURNS trigger
-    LANGUAGE plpgsql SECURITY DEFINER
-    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+CREATE FUNCTION public.end_name_wait(changed public.export_jobs) RETURNS void
+    LANGUAGE plpgsql
     AS $$
 DECLARE
     ended name_waits;
 BEGIN
-    DELETE FROM name_waits WHERE job_id = NEW.id RETURNING * INTO ended;
+    DELETE FROM name_waits WHERE job_id = changed.id RETURNING * INTO ended;
     IF FOUND THEN
         PERFORM wake_job(job_id)
         FROM (SELECT job_id FROM name_waits WHERE destination_id = ended.destination_id AND name = ended.name ORDER BY due_at, job_id LIMIT 1) AS oldest;
     END IF;
-    RETURN NULL;
 END $$;
+REVOKE ALL ON FUNCTION end_name_wait(changed export_jobs) FROM PUBLIC;
 
 -- The time of the last publish that the restored database knows by itself. The backup is no older.
 CREATE FUNCTION public.end_of_backup() RETURNS timestamp with time zone
@@ -5435,6 +5389,7 @@ END;
 CREATE FUNCTION public.erase_answer_words() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    SET enable_seqscan TO 'off'
     AS $$
 DECLARE
     parts bigint[] := ARRAY(SELECT part.id FROM answers JOIN answer_parts AS part ON part.answer_id = answers.id WHERE upload_id = NEW.id);
@@ -5914,6 +5869,16 @@ CREATE FUNCTION public.flag_open_periods(destination uuid) RETURNS void
 END;
 REVOKE ALL ON FUNCTION flag_open_periods(destination uuid) FROM PUBLIC;
 
+-- Reviews the rows of a delivery against whose outcome evidence speaks.
+CREATE FUNCTION public.follow_contradiction() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    PERFORM reopen_rows(NEW.tenant_id, NEW.destination_id, NEW.detail ->> 'delivery_key');
+    RETURN NULL;
+END $$;
+
 -- Carries a counter over when it gains or loses `reset`, so that its next number follows its last.
 CREATE FUNCTION public.follow_counting() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER
@@ -5983,6 +5948,39 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION follow_expected_files(destination uuid, wanted jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION follow_expected_files TO waybill_worker;
+
+-- Does what follows from a job's new status, or from an edit.
+CREATE FUNCTION public.follow_job() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    has_new_status boolean := NEW.status <> OLD.status;
+    is_edited boolean := NEW.version <> OLD.version;
+    is_in_attempt boolean := NEW.status IN ('Running', 'Delivering');
+BEGIN
+    IF has_new_status THEN
+        IF NOT is_in_attempt THEN
+            PERFORM advance_set(OLD, NEW);
+        END IF;
+        PERFORM announce_state(NEW);
+    END IF;
+    IF is_edited AND NEW.purged_at IS NULL THEN
+        PERFORM discard_kept_file(OLD, NEW);
+    END IF;
+    IF is_edited OR (has_new_status AND NOT is_in_attempt AND NEW.status <> 'Queued') THEN
+        PERFORM end_name_wait(NEW);
+    END IF;
+    IF (has_new_status AND NEW.status NOT IN ('Queued', 'Delivering')) OR NEW.destination_id <> OLD.destination_id THEN
+        PERFORM keep_order(OLD, NEW);
+    END IF;
+    IF OLD.status = 'Running' AND NEW.status = 'Delivering' THEN
+        PERFORM quote_job(NEW);
+    ELSIF has_new_status AND (OLD.status IN ('Completed', 'Failed', 'OutcomeUnknown') OR NEW.failure_reason = 'OriginalDelivered') THEN
+        PERFORM reopen_rows(NEW.tenant_id, NEW.destination_id, NEW.delivery_key);
+    END IF;
+    RETURN NULL;
+END $$;
 
 -- Notes when a reader was added, and lets the readers try the kept files that none has read so far.
 CREATE FUNCTION public.follow_readers() RETURNS trigger
@@ -6310,6 +6308,26 @@ CREATE FUNCTION public.give_deadline(destination uuid, key text, due timestamp w
 $$;
 REVOKE ALL ON FUNCTION give_deadline(destination uuid, key text, due timestamp with time zone) FROM PUBLIC;
 
+-- Refuses cutoff 2 for a file that must not leave, and skips a change by which the partner would get accepted rows
+-- again.
+CREATE FUNCTION public.guard_delivery() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    IF OLD.status = 'Running' AND NEW.status = 'Delivering' THEN
+        PERFORM guard_kept_file(NEW);
+        PERFORM guard_rows(NEW);
+    END IF;
+    IF (NEW.status = 'Failed' AND OLD.status IN ('Completed', 'OutcomeUnknown'))
+       OR (NEW.replaces_job_id IS NOT NULL AND OLD.publish_intended_at IS NULL AND NEW.publish_intended_at IS NOT NULL) THEN
+        IF is_partly_accepted(NEW) THEN
+            RETURN NULL;
+        END IF;
+    END IF;
+    RETURN NEW;
+END $$;
+
 -- Refuses event kinds that the login may not record.
 CREATE FUNCTION public.guard_export_attempt_events() RETURNS trigger
     LANGUAGE plpgsql
@@ -6428,48 +6446,43 @@ BEGIN
 END $$;
 
 -- Refuses cutoff 2 for a file that is not the approved one, or that would follow a missing file of its set.
-CREATE FUNCTION public.guard_kept_file() RETURNS trigger
-    LANGUAGE plpgsql SECURITY DEFINER
-    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+CREATE FUNCTION public.guard_kept_file(changed public.export_jobs) RETURNS void
+    LANGUAGE plpgsql
     AS $$
 DECLARE
-    kept kept_files := (SELECT one FROM kept_files AS one WHERE job_id = NEW.id);
+    kept kept_files := (SELECT one FROM kept_files AS one WHERE job_id = changed.id);
     of_set uuid;
 BEGIN
-    IF NOT coalesce(kept.is_fixed, false) AND keeping_rules_of(NEW) @> '{"approval": true}' THEN
-        RAISE EXCEPTION 'the file of job % is not approved', NEW.id USING ERRCODE = 'WB009';
+    IF NOT coalesce(kept.is_fixed, false) AND keeping_rules_of(changed) @> '{"approval": true}' THEN
+        RAISE EXCEPTION 'the file of job % is not approved', changed.id USING ERRCODE = 'WB009';
     ELSIF kept.job_id IS NULL THEN
-        RETURN NEW;
+        RETURN;
     END IF;
-    IF (kept.name, (SELECT sha256 FROM uploads WHERE id = kept.upload_id)) <> (NEW.expected_file_name, NEW.expected_file_sha256) THEN
+    IF (kept.name, (SELECT sha256 FROM uploads WHERE id = kept.upload_id)) <> (changed.expected_file_name, changed.expected_file_sha256) THEN
         IF kept.is_fixed THEN
-            RAISE EXCEPTION 'job % must send its kept file, and no other', NEW.id USING ERRCODE = 'WB009';
+            RAISE EXCEPTION 'job % must send its kept file, and no other', changed.id USING ERRCODE = 'WB009';
         END IF;
         -- An earlier attempt kept a file that is not the one that leaves.
-        DELETE FROM kept_files WHERE job_id = NEW.id;
+        DELETE FROM kept_files WHERE job_id = changed.id;
     ELSIF awaits_approval(kept) THEN
-        RAISE EXCEPTION 'the file of job % is not approved', NEW.id USING ERRCODE = 'WB009';
+        RAISE EXCEPTION 'the file of job % is not approved', changed.id USING ERRCODE = 'WB009';
     END IF;
-    of_set := set_of(NEW);
-    IF of_set IS NOT NULL AND (set_has_ended(of_set) OR NEW.delivery_key <> (
+    of_set := set_of(changed);
+    IF of_set IS NOT NULL AND (set_has_ended(of_set) OR changed.delivery_key <> (
         SELECT (job).delivery_key FROM jobs_of_set(of_set)
-        WHERE (job).status <> 'Completed' OR (job).delivery_key = NEW.delivery_key ORDER BY place LIMIT 1)) THEN
-        RAISE EXCEPTION 'the file of job % must not leave before the earlier files of its set', NEW.id USING ERRCODE = 'WB009';
+        WHERE (job).status <> 'Completed' OR (job).delivery_key = changed.delivery_key ORDER BY place LIMIT 1)) THEN
+        RAISE EXCEPTION 'the file of job % must not leave before the earlier files of its set', changed.id USING ERRCODE = 'WB009';
     END IF;
-    RETURN NEW;
 END $$;
+REVOKE ALL ON FUNCTION guard_kept_file(changed export_jobs) FROM PUBLIC;
 
--- Skips what would give the partner its accepted rows again: a replacement, its publish fence, and the outcome Failed,
--- which returns all rows.
+-- Skips the replacement of a partly accepted file.
 CREATE FUNCTION public.guard_partly_accepted() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
 BEGIN
-    IF EXISTS (SELECT FROM export_jobs AS job JOIN job_answers ON job_id = job.id
-               WHERE job.tenant_id = NEW.tenant_id AND job.delivery_key = NEW.delivery_key AND result = 'partly_accepted'
-                 -- A replacement that has sent nothing may fail.
-                 AND (job.id = NEW.id OR NEW.status <> 'Failed')) THEN
+    IF is_partly_accepted(NEW) THEN
         RETURN NULL;
     END IF;
     RETURN NEW;
@@ -6534,23 +6547,22 @@ BEGIN
 END $$;
 
 -- Refuses cutoff 2 for a file whose rows the record has not given to it, or has taken from it since.
-CREATE FUNCTION public.guard_rows() RETURNS trigger
-    LANGUAGE plpgsql SECURITY DEFINER
-    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+CREATE FUNCTION public.guard_rows(changed public.export_jobs) RETURNS void
+    LANGUAGE plpgsql
     AS $$
 DECLARE
     obstacle text;
 BEGIN
     -- A review either sees this job as it leaves, or has committed before the next statement.
-    PERFORM FROM row_records WHERE destination_id = NEW.destination_id AND retired_at IS NULL ORDER BY id FOR SHARE;
+    PERFORM FROM row_records WHERE destination_id = changed.destination_id AND retired_at IS NULL ORDER BY id FOR SHARE;
     IF FOUND THEN
-        obstacle := coalesce(why_rows_wait(NEW.destination_id), obstacle_of_rows_in(NEW));
+        obstacle := coalesce(why_rows_wait(changed.destination_id), obstacle_of_rows_in(changed));
     END IF;
     IF obstacle IS NOT NULL THEN
-        RAISE EXCEPTION 'the rows of job % must not leave (%)', NEW.id, obstacle USING ERRCODE = 'WB010';
+        RAISE EXCEPTION 'the rows of job % must not leave (%)', changed.id, obstacle USING ERRCODE = 'WB010';
     END IF;
-    RETURN NEW;
 END $$;
+REVOKE ALL ON FUNCTION guard_rows(changed export_jobs) FROM PUBLIC;
 
 -- No job is accepted without its content.
 CREATE FUNCTION public.guard_upload() RETURNS trigger
@@ -6679,6 +6691,7 @@ REVOKE ALL ON FUNCTION has_unknown_age(answer answers) FROM PUBLIC;
 -- return came.
 CREATE FUNCTION public.has_unreleased_returns(job public.export_jobs) RETURNS boolean
     LANGUAGE plpgsql STABLE
+    SET enable_seqscan TO 'off'
     AS $$
 BEGIN
     RETURN EXISTS (
@@ -7070,6 +7083,19 @@ REVOKE ALL ON FUNCTION is_owed(key deliveries) FROM PUBLIC;
 GRANT ALL ON FUNCTION is_owed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
+-- True if the partner would get its accepted rows again by a replacement, its publish fence, or the outcome Failed,
+-- which returns all rows.
+CREATE FUNCTION public.is_partly_accepted(changed public.export_jobs) RETURNS boolean
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM export_jobs AS job JOIN job_answers ON job_id = job.id
+                   WHERE job.tenant_id = changed.tenant_id AND job.delivery_key = changed.delivery_key AND result = 'partly_accepted'
+                     -- A replacement that has sent nothing may fail.
+                     AND (job.id = changed.id OR changed.status <> 'Failed'));
+END $$;
+REVOKE ALL ON FUNCTION is_partly_accepted(changed export_jobs) FROM PUBLIC;
+
 -- No row of such a job's batch has arrived or returned. It only saves time, where thousands of pieces wait.
 CREATE FUNCTION public.is_queued_piece(named uuid) RETURNS boolean
     LANGUAGE plpgsql STABLE
@@ -7082,6 +7108,7 @@ REVOKE ALL ON FUNCTION is_queued_piece(named uuid) FROM PUBLIC;
 -- True if one of these parts refuses a row.
 CREATE FUNCTION public.is_refused_in(parts bigint[], digest uuid) RETURNS boolean
     LANGUAGE plpgsql STABLE STRICT
+    SET enable_seqscan TO 'off'
     AS $$
 BEGIN
     RETURN EXISTS (SELECT FROM findings_about(digest) WHERE result = 'refused' AND part_id = ANY (parts));
@@ -7755,31 +7782,32 @@ REVOKE ALL ON FUNCTION keep_files(named uuid, attempt uuid, files jsonb, keep_fo
 GRANT ALL ON FUNCTION keep_files TO waybill_worker;
 
 -- A claim takes a turn and a number; an end wakes the next job.
-CREATE FUNCTION public.keep_order() RETURNS trigger
-    LANGUAGE plpgsql SECURITY DEFINER
-    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+CREATE FUNCTION public.keep_order(former public.export_jobs, changed public.export_jobs) RETURNS void
+    LANGUAGE plpgsql
     AS $$
 DECLARE
     turn turns;
+    has_left_the_line boolean := changed.status IN ('Canceled', 'Stopped') OR changed.destination_id <> former.destination_id;
 BEGIN
     -- It sent nothing there, and cannot be replaced. A set of which a part has left keeps its turn until a person releases it.
-    IF NEW.status IN ('Canceled', 'Stopped') OR NEW.destination_id <> OLD.destination_id
-       OR (NEW.status = 'Rejected' AND NOT set_has_begun(NEW.id)
-           AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = NEW.id AND status = 'Running')) THEN
-        DELETE FROM turns WHERE original_job_id = NEW.id RETURNING * INTO turn;
+    IF changed.status = 'Rejected' AND NOT has_left_the_line THEN
+        has_left_the_line := NOT set_has_begun(changed.id) AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = changed.id AND status = 'Running');
+    END IF;
+    IF has_left_the_line THEN
+        DELETE FROM turns WHERE original_job_id = changed.id RETURNING * INTO turn;
         IF FOUND THEN
             PERFORM give_back_serial(turn);
         END IF;
     END IF;
-    IF NOT EXISTS (SELECT FROM destinations WHERE id = OLD.destination_id AND rules ? 'in_order') THEN
-        RETURN NULL;
-    ELSIF NEW.status <> 'Running' THEN
-        PERFORM wake_next(OLD.destination_id);
-    ELSIF NEW.member_of IS NULL AND NEW.resends IS NULL THEN
-        PERFORM take_turn(NEW);
+    IF NOT EXISTS (SELECT FROM destinations WHERE id = former.destination_id AND rules ? 'in_order') THEN
+        RETURN;
+    ELSIF changed.status <> 'Running' THEN
+        PERFORM wake_next(former.destination_id);
+    ELSIF changed.member_of IS NULL AND changed.resends IS NULL THEN
+        PERFORM take_turn(changed);
     END IF;
-    RETURN NULL;
 END $$;
+REVOKE ALL ON FUNCTION keep_order(former export_jobs, changed export_jobs) FROM PUBLIC;
 
 -- Records the fields of a reply. If an id among them is another job's, it records none and says so.
 CREATE FUNCTION public.keep_reply_fields(of_job uuid, attempt uuid, kept jsonb) RETURNS text
@@ -8685,12 +8713,13 @@ BEGIN
         RETURN CASE WHEN rule = 'changes' AND batch.was_passed AND EXISTS (
             SELECT FROM row_entries AS own, entries_of_row(own.key) AS other
             WHERE own.batch_id = named AND NOT own.is_current AND own.position <@ positions
-              AND other.batch_id > named AND other.digest IS DISTINCT FROM own.digest
+              -- Without `+ 0`, a plan may read all later batches for each row, if the statistics do not know them yet.
+              AND other.batch_id + 0 > named AND other.digest IS DISTINCT FROM own.digest
               AND other.position <@ (SELECT held FROM row_batches WHERE id = other.batch_id)) THEN 'outdated' END;
     ELSIF batch.was_passed AND EXISTS (
         SELECT FROM row_entries AS own
         WHERE batch_id = named AND NOT is_current AND position <@ positions
-          AND (released_by IS NOT NULL OR EXISTS (SELECT FROM holders_of_row(own.key) WHERE batch_id > named))) THEN
+          AND (released_by IS NOT NULL OR EXISTS (SELECT FROM holders_of_row(own.key) WHERE batch_id + 0 > named))) THEN
         RETURN 'decided';
     ELSIF EXISTS (SELECT FROM row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at AND id <> named) THEN
         RETURN CASE WHEN EXISTS (
@@ -8847,6 +8876,7 @@ CREATE FUNCTION public.owed_key(job public.export_jobs) RETURNS text
 -- How many rows a job's delivery owes, by the reason.
 CREATE FUNCTION public.owed_rows_of(own public.export_jobs) RETURNS jsonb
     LANGUAGE plpgsql STABLE
+    SET enable_seqscan TO 'off'
     AS $$
 DECLARE
     batches row_batches[] := ARRAY(SELECT one FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS one);
@@ -8966,6 +8996,37 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION pass_over_old_answers(destination uuid, names text[], sizes bigint[], times bigint[]) FROM PUBLIC;
 GRANT ALL ON FUNCTION pass_over_old_answers TO waybill_worker;
+
+-- Keeps a slot for an idle session, or gives it to the next attempt of the same host. False if the slot has expired, or
+-- if anybody else may need it.
+CREATE FUNCTION public.pass_session_slot(destination uuid, who uuid, successor uuid, seconds double precision) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    -- If a crash loses this commit, the slot only expires later. A claim that relies on it commits durably afterwards.
+    PERFORM set_config('synchronous_commit', 'off', true);
+    PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 1)) FROM destinations WHERE id = destination;
+    -- The claims of other destinations do not queue, so nobody would see them waiting.
+    IF EXISTS (SELECT FROM destination_limits AS bound
+               WHERE bound.destination_id = destination AND bound.sessions IS NOT NULL
+                 AND (cardinality(bound.members) > 1
+                      OR bound.sessions < (SELECT count(*) FROM session_slots WHERE destination_id = destination AND expires_at >= clock_timestamp()))) THEN
+        RETURN false;
+    END IF;
+    -- The server may allow an account only one session without any rule saying so. Its other destinations would then be refused.
+    IF EXISTS (SELECT FROM destinations AS own JOIN destinations AS other ON lower(other.endpoint) = lower(own.endpoint)
+               WHERE own.id = destination AND other.id <> destination)
+       AND NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = destination AND status = 'Queued' AND attempt_count = 0
+                         AND coalesce(not_before <= clock_timestamp(), true)) THEN
+        RETURN false;
+    END IF;
+    UPDATE session_slots SET holder = successor, expires_at = clock_timestamp() + make_interval(secs => seconds)
+    WHERE holder = who AND expires_at >= clock_timestamp();
+    RETURN FOUND;
+END $$;
+REVOKE ALL ON FUNCTION pass_session_slot(destination uuid, who uuid, successor uuid, seconds double precision) FROM PUBLIC;
+GRANT ALL ON FUNCTION pass_session_slot TO waybill_worker;
 
 -- Pauses a destination whose server has asked us to wait. Afterwards its jobs go one by one for a while, so that the
 -- server can turn away only one of them.
@@ -9253,14 +9314,13 @@ BEGIN
 END $$;
 
 -- Writes a job's quotes at cutoff 2.
-CREATE FUNCTION public.quote_job() RETURNS trigger
-    LANGUAGE plpgsql SECURITY DEFINER
-    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+CREATE FUNCTION public.quote_job(changed public.export_jobs) RETURNS void
+    LANGUAGE plpgsql
     AS $$
 BEGIN
-    PERFORM add_quotes(NEW) FROM destinations WHERE id = NEW.destination_id AND is_answered(destinations);
-    RETURN NULL;
+    PERFORM add_quotes(changed) FROM destinations WHERE id = changed.destination_id AND is_answered(destinations);
 END $$;
+REVOKE ALL ON FUNCTION quote_job(changed export_jobs) FROM PUBLIC;
 
 -- Opens a problem for each file whose owed rows do not leave by themselves.
 CREATE FUNCTION public.raise_debts(of_record integer) RETURNS void
@@ -9565,6 +9625,8 @@ END $$;
 CREATE FUNCTION public.refused_rows_on_record(of_job uuid) RETURNS TABLE(row_digest uuid, record_id integer, is_disputed boolean, is_current boolean)
     LANGUAGE plpgsql STABLE SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    SET enable_seqscan TO 'off'
+    SET jit TO 'off'
     AS $$
 BEGIN
     RETURN QUERY
@@ -9621,6 +9683,7 @@ GRANT ALL ON FUNCTION release_refused_rows TO waybill_api;
 CREATE FUNCTION public.release_rows(of_record integer, keys uuid[], person text, why text) RETURNS integer
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    SET enable_seqscan TO 'off'
     AS $$
 DECLARE
     release bigint;
@@ -9714,20 +9777,16 @@ GRANT ALL ON FUNCTION remove_kept_files TO waybill_api;
 
 -- Reviews the rows of a delivery whose recorded outcome has changed or is disputed. Rows that may have arrived count
 -- again at once.
-CREATE FUNCTION public.reopen_rows() RETURNS trigger
-    LANGUAGE plpgsql SECURITY DEFINER
-    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+CREATE FUNCTION public.reopen_rows(tenant uuid, destination uuid, of_key text) RETURNS void
+    LANGUAGE plpgsql
     AS $$
 BEGIN
-    PERFORM FROM row_records WHERE destination_id = NEW.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
     IF FOUND THEN
-        PERFORM review_row_batch(batch_id, false)
-        FROM export_jobs AS job, rows_carried_by(job) WHERE job.tenant_id = NEW.tenant_id
-          -- NEW is a job, or an event about one.
-          AND job.delivery_key = coalesce(to_jsonb(NEW) ->> 'delivery_key', to_jsonb(NEW) #>> '{detail,delivery_key}');
+        PERFORM review_row_batch(batch_id, false) FROM export_jobs AS job, rows_carried_by(job) WHERE job.tenant_id = tenant AND job.delivery_key = of_key;
     END IF;
-    RETURN NULL;
 END $$;
+REVOKE ALL ON FUNCTION reopen_rows(tenant uuid, destination uuid, of_key text) FROM PUBLIC;
 
 -- An unreadable answer needs a person until what stands for it has been read.
 CREATE FUNCTION public.replace_unreadable_answer() RETURNS trigger
@@ -10987,6 +11046,7 @@ REVOKE ALL ON FUNCTION settle_answer(of_answer uuid) FROM PUBLIC;
 -- the call.
 CREATE FUNCTION public.settle_record(of_record integer) RETURNS boolean
     LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
     AS $$
 DECLARE
     batch row_batches;
@@ -11140,6 +11200,7 @@ CREATE FUNCTION public.standing_of_rows(keys uuid[]) RETURNS TABLE(place bigint,
     LANGUAGE plpgsql STABLE
     SET enable_hashjoin TO 'on'
     SET work_mem TO '32MB'
+    SET enable_seqscan TO 'off'
     AS $$
 BEGIN
     RETURN QUERY
@@ -11363,6 +11424,7 @@ GRANT ALL ON FUNCTION state_with_pieces TO waybill_api, waybill_corrector, waybi
 -- How a delivery stands, given how its file stands and which of its rows are owed.
 CREATE FUNCTION public.state_with_rows(tenant uuid, of_key text, of_file text, shown uuid) RETURNS text
     LANGUAGE plpgsql STABLE
+    SET enable_seqscan TO 'off'
     AS $$
 DECLARE
     batch row_batches;
@@ -11461,6 +11523,69 @@ END $$;
 REVOKE ALL ON FUNCTION still_owed(destination uuid) FROM PUBLIC;
 GRANT ALL ON FUNCTION still_owed TO waybill_api;
 
+-- Sorts findings with consecutive numbers into the parts of an answer. False if another reading has begun.
+CREATE FUNCTION public.store_findings(of_answer uuid, token uuid, findings public.finding[]) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    answer answers;
+    kinds text[];
+    unquoted uuid[];
+    carried jsonb;
+    part_of bigint[] := array_fill(0::bigint, ARRAY[cardinality(findings)], ARRAY[coalesce(findings[1].number, 1)]);
+    found_part bigint;
+    place integer;
+    named record;
+BEGIN
+    SELECT * INTO answer FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    kinds := ARRAY(SELECT jsonb_array_elements_text(answer.rules -> 'tie_by') WHERE answer.about_job IS NULL);
+    unquoted := ARRAY(SELECT digest FROM unnest(findings) WHERE 'rows' = ANY (kinds) AND quote IS NULL AND subject = 'row');
+    SELECT jsonb_object_agg(digest, jobs::text) INTO carried
+    FROM (SELECT * FROM jobs_with_rows(unquoted) WHERE NOT answer.rules ? 'quotes_labels'
+          UNION ALL
+          SELECT * FROM jobs_with_labels(unquoted) WHERE answer.rules ? 'quotes_labels') AS found;
+    FOR named IN
+        SELECT quote, quoted_as, CASE WHEN quote IS NULL AND subject = 'row' AND 'rows' = ANY (kinds) AND answer.rules ->> 'query' IS NOT NULL
+                                      THEN coalesce(carried ->> digest::text, '{}') END AS jobs,
+               array_agg(number) AS numbers
+        FROM unnest(findings) GROUP BY 1, 2, 3 ORDER BY min(number)
+    LOOP
+        found_part := part_for(answer, named.quote, CASE WHEN named.quoted_as IS NULL THEN kinds ELSE ARRAY[named.quoted_as] END, named.jobs::uuid[]);
+        FOREACH place IN ARRAY named.numbers LOOP
+            part_of[place] := found_part;
+        END LOOP;
+    END LOOP;
+    WITH finding AS MATERIALIZED (SELECT *, part_of[number] AS part_id FROM unnest(findings)),
+    added AS (
+        INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason)
+        SELECT part_id, number, subject = 'group', digest, result, code, words, reason FROM finding WHERE subject IN ('row', 'line', 'group')),
+    noticed AS (INSERT INTO answer_notices (part_id, number, code, reason) SELECT part_id, number, code, reason FROM finding WHERE is_notice),
+    worst AS (
+        SELECT DISTINCT ON (part_id) part_id, result, code, reason FROM finding WHERE subject = 'file' ORDER BY part_id, severity(result) DESC, number),
+    summed AS (
+        SELECT part_id, count(*) FILTER (WHERE subject IN ('row', 'line', 'group')) AS named_rows,
+               count(*) FILTER (WHERE subject IN ('row', 'line', 'group') AND result = 'refused') AS refusals,
+               max(counted) FILTER (WHERE subject = 'total') AS total, sum(counted) FILTER (WHERE result = 'accepted') AS accepted,
+               sum(counted) FILTER (WHERE subject = 'count' AND result = 'received') AS pending, sum(counted) FILTER (WHERE result = 'refused') AS refused
+        FROM finding GROUP BY part_id)
+    UPDATE answer_parts AS part
+    SET named_rows = part.named_rows + summed.named_rows, refusals = part.refusals + summed.refusals,
+        counted_rows = greatest(counted_rows, total), counted_accepted = coalesce(counted_accepted + accepted, counted_accepted, accepted),
+        counted_pending = coalesce(counted_pending + pending, counted_pending, pending),
+        counted_refused = coalesce(counted_refused + refused, counted_refused, refused),
+        file_result = CASE WHEN severity(worst.result) > severity(file_result) THEN worst.result ELSE file_result END,
+        file_code = CASE WHEN severity(worst.result) > severity(file_result) THEN worst.code ELSE file_code END,
+        file_reason = CASE WHEN severity(worst.result) > severity(file_result) THEN worst.reason ELSE file_reason END
+    FROM summed LEFT JOIN worst USING (part_id) WHERE part.id = summed.part_id;
+    RETURN true;
+END $$;
+REVOKE ALL ON FUNCTION store_findings(of_answer uuid, token uuid, findings finding[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION store_findings TO waybill_worker;
+
 -- A job that asked the same query with the same scope after this batch had returned its rows, and delivered all that
 -- were due.
 CREATE FUNCTION public.successor_of_batch(batch public.row_batches) RETURNS uuid
@@ -11485,6 +11610,7 @@ REVOKE ALL ON FUNCTION successor_of_batch(batch row_batches) FROM PUBLIC;
 -- answers about a file disagree.
 CREATE FUNCTION public.sums_of(senders public.export_jobs[]) RETURNS jsonb
     LANGUAGE plpgsql STABLE
+    SET enable_seqscan TO 'off'
     AS $$
 BEGIN
     RETURN (
@@ -11965,6 +12091,7 @@ GRANT ALL ON FUNCTION use_token TO waybill_api, waybill_recovery, waybill_worker
 CREATE FUNCTION public.verdict_of_row(of_job uuid, digest uuid, OUT result text, OUT code text, OUT reason text, OUT is_disputed boolean) RETURNS record
     LANGUAGE plpgsql STABLE SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    SET enable_seqscan TO 'off'
     AS $$
 DECLARE
     standing job_answers := (SELECT one FROM job_answers AS one WHERE job_id = of_job);

@@ -45,15 +45,12 @@ END $$;
 COMMENT ON FUNCTION add_earlier_quotes IS 'Writes the quotes of a destination''s latest thousand jobs, whose answers may still come.';
 REVOKE ALL ON FUNCTION add_earlier_quotes FROM PUBLIC;
 
-CREATE FUNCTION quote_job() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION quote_job(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    PERFORM add_quotes(NEW) FROM destinations WHERE id = NEW.destination_id AND is_answered(destinations);
-    RETURN NULL;
+    PERFORM add_quotes(changed) FROM destinations WHERE id = changed.destination_id AND is_answered(destinations);
 END $$;
 COMMENT ON FUNCTION quote_job IS 'Writes a job''s quotes at cutoff 2.';
-
-CREATE TRIGGER quote_job AFTER UPDATE OF status ON export_jobs FOR EACH ROW
-    WHEN (OLD.status = 'Running' AND NEW.status = 'Delivering') EXECUTE FUNCTION quote_job();
+REVOKE ALL ON FUNCTION quote_job FROM PUBLIC;
 
 CREATE FUNCTION quote_earlier_jobs() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN

@@ -95,14 +95,16 @@ END $$;
 COMMENT ON FUNCTION forget_findings IS 'Removes the findings of a reading that did not come to its end.';
 REVOKE ALL ON FUNCTION forget_findings FROM PUBLIC;
 
-CREATE FUNCTION add_findings(of_answer uuid, token uuid, findings jsonb) RETURNS boolean
+CREATE FUNCTION store_findings(of_answer uuid, token uuid, findings finding[]) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     answer answers;
     kinds text[];
     unquoted uuid[];
     carried jsonb;
-    parts jsonb := '{}'::jsonb;
+    part_of bigint[] := array_fill(0::bigint, ARRAY[cardinality(findings)], ARRAY[coalesce(findings[1].number, 1)]);
+    found_part bigint;
+    place integer;
     named record;
 BEGIN
     SELECT * INTO answer FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE;
@@ -110,28 +112,23 @@ BEGIN
         RETURN false;
     END IF;
     kinds := ARRAY(SELECT jsonb_array_elements_text(answer.rules -> 'tie_by') WHERE answer.about_job IS NULL);
-    unquoted := ARRAY(SELECT (one ->> 'digest')::uuid FROM jsonb_array_elements(findings) AS one
-                      WHERE 'rows' = ANY (kinds) AND one ->> 'quote' IS NULL AND one ->> 'subject' = 'row');
+    unquoted := ARRAY(SELECT digest FROM unnest(findings) WHERE 'rows' = ANY (kinds) AND quote IS NULL AND subject = 'row');
     SELECT jsonb_object_agg(digest, jobs::text) INTO carried
     FROM (SELECT * FROM jobs_with_rows(unquoted) WHERE NOT answer.rules ? 'quotes_labels'
           UNION ALL
           SELECT * FROM jobs_with_labels(unquoted) WHERE answer.rules ? 'quotes_labels') AS found;
     FOR named IN
         SELECT quote, quoted_as, CASE WHEN quote IS NULL AND subject = 'row' AND 'rows' = ANY (kinds) AND answer.rules ->> 'query' IS NOT NULL
-                                      THEN coalesce(carried ->> digest, '{}') END AS jobs,
+                                      THEN coalesce(carried ->> digest::text, '{}') END AS jobs,
                array_agg(number) AS numbers
-        FROM jsonb_to_recordset(findings) AS one (number integer, quote text, quoted_as text, subject text, digest text)
-        GROUP BY 1, 2, 3 ORDER BY min(number)
+        FROM unnest(findings) GROUP BY 1, 2, 3 ORDER BY min(number)
     LOOP
-        parts := parts || jsonb_build_object(
-            part_for(answer, named.quote, CASE WHEN named.quoted_as IS NULL THEN kinds ELSE ARRAY[named.quoted_as] END, named.jobs::uuid[])
-                || ' ' || named.numbers[1], named.numbers);
+        found_part := part_for(answer, named.quote, CASE WHEN named.quoted_as IS NULL THEN kinds ELSE ARRAY[named.quoted_as] END, named.jobs::uuid[]);
+        FOREACH place IN ARRAY named.numbers LOOP
+            part_of[place] := found_part;
+        END LOOP;
     END LOOP;
-    WITH finding AS MATERIALIZED (
-        SELECT one.*, split_part(part.key, ' ', 1)::bigint AS part_id
-        FROM jsonb_each(parts) AS part, jsonb_array_elements_text(part.value) AS member
-        CROSS JOIN LATERAL jsonb_to_record(findings -> (member::integer - (findings #>> '{0,number}')::integer))
-            AS one (number integer, subject text, digest uuid, words text[], result text, code text, reason text, counted bigint, is_notice boolean)),
+    WITH finding AS MATERIALIZED (SELECT *, part_of[number] AS part_id FROM unnest(findings)),
     added AS (
         INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason)
         SELECT part_id, number, subject = 'group', digest, result, code, words, reason FROM finding WHERE subject IN ('row', 'line', 'group')),
@@ -155,7 +152,15 @@ BEGIN
     FROM summed LEFT JOIN worst USING (part_id) WHERE part.id = summed.part_id;
     RETURN true;
 END $$;
-COMMENT ON FUNCTION add_findings IS 'Sorts findings with consecutive numbers into the parts of an answer. False if another reading has begun.';
+COMMENT ON FUNCTION store_findings IS 'Sorts findings with consecutive numbers into the parts of an answer. False if another reading has begun.';
+REVOKE ALL ON FUNCTION store_findings FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION store_findings TO waybill_worker;
+
+CREATE FUNCTION add_findings(of_answer uuid, token uuid, findings jsonb) RETURNS boolean
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT store_findings(of_answer, token, ARRAY(SELECT one FROM jsonb_populate_recordset(NULL::finding, findings) AS one))
+$$;
+COMMENT ON FUNCTION add_findings IS 'Does store_findings for findings in JSON, as hosts of 0.3.0 send them.';
 REVOKE ALL ON FUNCTION add_findings FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION add_findings TO waybill_worker;
 
@@ -218,7 +223,9 @@ END $$;
 COMMENT ON FUNCTION answer_is_needed IS 'True if this is the content of an answer that is within its time, or that a person has still to act on.';
 REVOKE ALL ON FUNCTION answer_is_needed FROM PUBLIC;
 
-CREATE FUNCTION erase_answer_words() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+-- A plan that was made while the tables were small would read one of them again for each answer.
+CREATE FUNCTION erase_answer_words() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     parts bigint[] := ARRAY(SELECT part.id FROM answers JOIN answer_parts AS part ON part.answer_id = answers.id WHERE upload_id = NEW.id);
 BEGIN

@@ -42,14 +42,16 @@ END $$;
 COMMENT ON FUNCTION written_off_parts IS 'The parts whose refusals a person has given up, if the job has a return or a later refusal. A decision about that is not about these.';
 REVOKE ALL ON FUNCTION written_off_parts FROM PUBLIC;
 
-CREATE FUNCTION is_refused_in(parts bigint[], digest uuid) RETURNS boolean LANGUAGE plpgsql STABLE STRICT AS $$
+-- A plan that was made while the tables were small would read one of them again for each row.
+CREATE FUNCTION is_refused_in(parts bigint[], digest uuid) RETURNS boolean LANGUAGE plpgsql STABLE STRICT SET enable_seqscan = off AS $$
 BEGIN
     RETURN EXISTS (SELECT FROM findings_about(digest) WHERE result = 'refused' AND part_id = ANY (parts));
 END $$;
 COMMENT ON FUNCTION is_refused_in IS 'True if one of these parts refuses a row.';
 REVOKE ALL ON FUNCTION is_refused_in FROM PUBLIC;
 
-CREATE FUNCTION has_unreleased_returns(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+-- A plan that was made while the tables were small would read one of them again for each row.
+CREATE FUNCTION has_unreleased_returns(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 BEGIN
     RETURN EXISTS (
         SELECT FROM returning_parts(job.id) AS part,

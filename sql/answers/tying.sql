@@ -74,7 +74,9 @@ BEGIN
     -- Nothing comes back from a file that has failed.
     ELSIF part.named_rows > 0 AND part.tied_by <> 'request' AND NOT answer.rules ? 'reads_returns' AND public.labels_fit_another_file(job, part.id) THEN
         RETURN 'fits_several';
-    ELSIF part.named_rows > 0 AND part.tied_by NOT IN ('rows', 'labels') AND (is_shared OR part.file_result IS NULL) THEN
+    ELSIF part.named_rows > 0 AND part.tied_by NOT IN ('rows', 'labels') AND (is_shared OR part.file_result IS NULL)
+          -- Only a record of rows can show a stranger.
+          AND answer.rules ->> 'query' IS NOT NULL THEN
         named := public.count_named_rows(job, ARRAY[part.id], answer.rules ->> 'query');
         RETURN CASE WHEN named.own = 0 AND named.strangers > 0 AND NOT EXISTS (SELECT FROM public.labeled_rows(job, part.id)) THEN 'other_rows' END;
     END IF;

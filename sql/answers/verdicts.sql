@@ -37,8 +37,9 @@ LANGUAGE sql STABLE BEGIN ATOMIC
 END;
 COMMENT ON FUNCTION row_verdicts IS 'The rows and groups of a job that are refused or not decided yet, each with the finding that says so. A refusal always counts; it is disputed if the row was also accepted, in the answer that first refused it or a later one.';
 
+-- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION verdict_of_row(of_job uuid, digest uuid, OUT result text, OUT code text, OUT reason text, OUT is_disputed boolean)
-LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     standing job_answers := (SELECT one FROM job_answers AS one WHERE job_id = of_job);
     named record;
@@ -253,22 +254,24 @@ COMMENT ON FUNCTION request_answer_looks IS 'Makes a look due for each job whose
 REVOKE ALL ON FUNCTION request_answer_looks FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION request_answer_looks TO waybill_worker;
 
+CREATE FUNCTION is_partly_accepted(changed export_jobs) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM export_jobs AS job JOIN job_answers ON job_id = job.id
+                   WHERE job.tenant_id = changed.tenant_id AND job.delivery_key = changed.delivery_key AND result = 'partly_accepted'
+                     -- A replacement that has sent nothing may fail.
+                     AND (job.id = changed.id OR changed.status <> 'Failed'));
+END $$;
+COMMENT ON FUNCTION is_partly_accepted IS 'True if the partner would get its accepted rows again by a replacement, its publish fence, or the outcome Failed, which returns all rows.';
+REVOKE ALL ON FUNCTION is_partly_accepted FROM PUBLIC;
+
 CREATE FUNCTION guard_partly_accepted() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    IF EXISTS (SELECT FROM export_jobs AS job JOIN job_answers ON job_id = job.id
-               WHERE job.tenant_id = NEW.tenant_id AND job.delivery_key = NEW.delivery_key AND result = 'partly_accepted'
-                 -- A replacement that has sent nothing may fail.
-                 AND (job.id = NEW.id OR NEW.status <> 'Failed')) THEN
+    IF is_partly_accepted(NEW) THEN
         RETURN NULL;
     END IF;
     RETURN NEW;
 END $$;
-COMMENT ON FUNCTION guard_partly_accepted IS 'Skips what would give the partner its accepted rows again: a replacement, its publish fence, and the outcome Failed, which returns all rows.';
+COMMENT ON FUNCTION guard_partly_accepted IS 'Skips the replacement of a partly accepted file.';
 
 CREATE TRIGGER guard_partly_accepted_insert BEFORE INSERT ON export_jobs FOR EACH ROW
     WHEN (NEW.replaces_job_id IS NOT NULL) EXECUTE FUNCTION guard_partly_accepted();
-
-CREATE TRIGGER guard_partly_accepted_update BEFORE UPDATE OF status, publish_intended_at ON export_jobs FOR EACH ROW
-    WHEN ((NEW.status = 'Failed' AND OLD.status IN ('Completed', 'OutcomeUnknown'))
-          OR (NEW.replaces_job_id IS NOT NULL AND OLD.publish_intended_at IS NULL AND NEW.publish_intended_at IS NOT NULL))
-    EXECUTE FUNCTION guard_partly_accepted();

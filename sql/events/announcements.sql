@@ -33,12 +33,9 @@ BEGIN
     PERFORM announce_state(NEW);
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION announce_job IS 'Announces the new state of a job.';
+COMMENT ON FUNCTION announce_job IS 'Announces a new job.';
 
 CREATE TRIGGER announce_insert AFTER INSERT ON export_jobs FOR EACH ROW EXECUTE FUNCTION announce_job();
-
-CREATE TRIGGER announce_update AFTER UPDATE OF status ON export_jobs
-    FOR EACH ROW WHEN (NEW.status <> OLD.status) EXECUTE FUNCTION announce_job();
 
 CREATE FUNCTION announce_attention() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

@@ -94,35 +94,31 @@ COMMENT ON FUNCTION approve_kept_file IS 'The approval as hosts of 0.3.0 ask for
 REVOKE ALL ON FUNCTION approve_kept_file FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION approve_kept_file TO waybill_api;
 
-CREATE FUNCTION guard_kept_file() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION guard_kept_file(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    kept kept_files := (SELECT one FROM kept_files AS one WHERE job_id = NEW.id);
+    kept kept_files := (SELECT one FROM kept_files AS one WHERE job_id = changed.id);
     of_set uuid;
 BEGIN
-    IF NOT coalesce(kept.is_fixed, false) AND keeping_rules_of(NEW) @> '{"approval": true}' THEN
-        RAISE EXCEPTION 'the file of job % is not approved', NEW.id USING ERRCODE = 'WB009';
+    IF NOT coalesce(kept.is_fixed, false) AND keeping_rules_of(changed) @> '{"approval": true}' THEN
+        RAISE EXCEPTION 'the file of job % is not approved', changed.id USING ERRCODE = 'WB009';
     ELSIF kept.job_id IS NULL THEN
-        RETURN NEW;
+        RETURN;
     END IF;
-    IF (kept.name, (SELECT sha256 FROM uploads WHERE id = kept.upload_id)) <> (NEW.expected_file_name, NEW.expected_file_sha256) THEN
+    IF (kept.name, (SELECT sha256 FROM uploads WHERE id = kept.upload_id)) <> (changed.expected_file_name, changed.expected_file_sha256) THEN
         IF kept.is_fixed THEN
-            RAISE EXCEPTION 'job % must send its kept file, and no other', NEW.id USING ERRCODE = 'WB009';
+            RAISE EXCEPTION 'job % must send its kept file, and no other', changed.id USING ERRCODE = 'WB009';
         END IF;
         -- An earlier attempt kept a file that is not the one that leaves.
-        DELETE FROM kept_files WHERE job_id = NEW.id;
+        DELETE FROM kept_files WHERE job_id = changed.id;
     ELSIF awaits_approval(kept) THEN
-        RAISE EXCEPTION 'the file of job % is not approved', NEW.id USING ERRCODE = 'WB009';
+        RAISE EXCEPTION 'the file of job % is not approved', changed.id USING ERRCODE = 'WB009';
     END IF;
-    of_set := set_of(NEW);
-    IF of_set IS NOT NULL AND (set_has_ended(of_set) OR NEW.delivery_key <> (
+    of_set := set_of(changed);
+    IF of_set IS NOT NULL AND (set_has_ended(of_set) OR changed.delivery_key <> (
         SELECT (job).delivery_key FROM jobs_of_set(of_set)
-        WHERE (job).status <> 'Completed' OR (job).delivery_key = NEW.delivery_key ORDER BY place LIMIT 1)) THEN
-        RAISE EXCEPTION 'the file of job % must not leave before the earlier files of its set', NEW.id USING ERRCODE = 'WB009';
+        WHERE (job).status <> 'Completed' OR (job).delivery_key = changed.delivery_key ORDER BY place LIMIT 1)) THEN
+        RAISE EXCEPTION 'the file of job % must not leave before the earlier files of its set', changed.id USING ERRCODE = 'WB009';
     END IF;
-    RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_kept_file IS 'Refuses cutoff 2 for a file that is not the approved one, or that would follow a missing file of its set.';
-
-CREATE TRIGGER guard_kept_file BEFORE UPDATE OF status ON export_jobs FOR EACH ROW
-    WHEN (OLD.status = 'Running' AND NEW.status = 'Delivering') EXECUTE FUNCTION guard_kept_file();
+REVOKE ALL ON FUNCTION guard_kept_file FROM PUBLIC;

@@ -85,28 +85,24 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION file_for_replacement IS 'The kept file that a replacement of this delivery would send.';
 
-CREATE FUNCTION discard_kept_file() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION discard_kept_file(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    IF coalesce(OLD.resends, OLD.piece_of, set_of(OLD)) IS NOT NULL
-       OR (SELECT last_piece FROM deliveries WHERE tenant_id = OLD.tenant_id AND delivery_key = OLD.delivery_key) IS NOT NULL THEN
-        RAISE EXCEPTION 'job % sends a file that was built before, so its terms cannot change', OLD.id USING ERRCODE = 'WB004';
-    ELSIF (NEW.scope, NEW.destination_id) <> (OLD.scope, OLD.destination_id) THEN
-        IF OLD.destination_id <> NEW.destination_id
-           AND (keeping_rules_of(OLD) @> '{"approval": true}' OR (SELECT needs_second_person FROM kept_files WHERE job_id = OLD.id)) THEN
+    IF coalesce(former.resends, former.piece_of, set_of(former)) IS NOT NULL
+       OR (SELECT last_piece FROM deliveries WHERE tenant_id = former.tenant_id AND delivery_key = former.delivery_key) IS NOT NULL THEN
+        RAISE EXCEPTION 'job % sends a file that was built before, so its terms cannot change', former.id USING ERRCODE = 'WB004';
+    ELSIF (changed.scope, changed.destination_id) <> (former.scope, former.destination_id) THEN
+        IF former.destination_id <> changed.destination_id
+           AND (keeping_rules_of(former) @> '{"approval": true}' OR (SELECT needs_second_person FROM kept_files WHERE job_id = former.id)) THEN
             UPDATE deliveries
-            SET carried_rules = jsonb_strip_nulls(jsonb_build_object('approval', true, 'independent_approver', keeping_rules_of(OLD) -> 'independent_approver'))
-            WHERE tenant_id = OLD.tenant_id AND delivery_key = OLD.delivery_key;
+            SET carried_rules = jsonb_strip_nulls(jsonb_build_object('approval', true, 'independent_approver', keeping_rules_of(former) -> 'independent_approver'))
+            WHERE tenant_id = former.tenant_id AND delivery_key = former.delivery_key;
         END IF;
-        DELETE FROM kept_files WHERE job_id = OLD.id;
-        DELETE FROM content_digests WHERE job_id = OLD.id;
+        DELETE FROM kept_files WHERE job_id = former.id;
+        DELETE FROM content_digests WHERE job_id = former.id;
     END IF;
-    RETURN NULL;
 END $$;
 COMMENT ON FUNCTION discard_kept_file IS 'Discards the kept file, and its approval, when an edit changes what the file was built from. The need for an approval follows the job to another destination.';
-
-CREATE TRIGGER discard_kept_file AFTER UPDATE OF version ON export_jobs FOR EACH ROW
-    WHEN (NEW.version <> OLD.version AND NEW.purged_at IS NULL) EXECUTE FUNCTION discard_kept_file();
+REVOKE ALL ON FUNCTION discard_kept_file FROM PUBLIC;
 
 CREATE FUNCTION kept_until(upload uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN

@@ -130,21 +130,17 @@ COMMENT ON FUNCTION wake_set IS 'Wakes the first queued job of a set. When that 
 REVOKE ALL ON FUNCTION wake_set FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION wake_set TO waybill_api;
 
-CREATE FUNCTION advance_set() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION advance_set(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    of_set uuid := set_of(NEW);
+    of_set uuid := set_of(changed);
 BEGIN
-    IF NEW.piece_of IS NOT NULL THEN
-        PERFORM end_piece(NEW, OLD.status);
+    IF changed.piece_of IS NOT NULL THEN
+        PERFORM end_piece(changed, former.status);
     END IF;
     -- A job that returns to the queue has its own wake-up, with its own delay. The set's job returns once it has built the files.
-    IF of_set IS NOT NULL AND (NEW.status <> 'Queued' OR (NEW.member_of IS NULL AND NOT set_has_begun(of_set))) THEN
+    IF of_set IS NOT NULL AND (changed.status <> 'Queued' OR (changed.member_of IS NULL AND NOT set_has_begun(of_set))) THEN
         PERFORM wake_set(of_set);
     END IF;
-    RETURN NULL;
 END $$;
 COMMENT ON FUNCTION advance_set IS 'Lets a set or a run go on when one of its jobs ends.';
-
-CREATE TRIGGER advance_set AFTER UPDATE OF status ON export_jobs FOR EACH ROW
-    WHEN (NEW.status <> OLD.status AND NEW.status NOT IN ('Running', 'Delivering')) EXECUTE FUNCTION advance_set();
+REVOKE ALL ON FUNCTION advance_set FROM PUBLIC;

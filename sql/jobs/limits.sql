@@ -78,6 +78,34 @@ COMMENT ON FUNCTION take_session_slot IS 'Takes or renews a slot. Null: sessions
 REVOKE ALL ON FUNCTION take_session_slot FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION take_session_slot TO waybill_reconciler, waybill_recovery, waybill_worker;
 
+CREATE FUNCTION pass_session_slot(destination uuid, who uuid, successor uuid, seconds float8) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    -- If a crash loses this commit, the slot only expires later. A claim that relies on it commits durably afterwards.
+    PERFORM set_config('synchronous_commit', 'off', true);
+    PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 1)) FROM destinations WHERE id = destination;
+    -- The claims of other destinations do not queue, so nobody would see them waiting.
+    IF EXISTS (SELECT FROM destination_limits AS bound
+               WHERE bound.destination_id = destination AND bound.sessions IS NOT NULL
+                 AND (cardinality(bound.members) > 1
+                      OR bound.sessions < (SELECT count(*) FROM session_slots WHERE destination_id = destination AND expires_at >= clock_timestamp()))) THEN
+        RETURN false;
+    END IF;
+    -- The server may allow an account only one session without any rule saying so. Its other destinations would then be refused.
+    IF EXISTS (SELECT FROM destinations AS own JOIN destinations AS other ON lower(other.endpoint) = lower(own.endpoint)
+               WHERE own.id = destination AND other.id <> destination)
+       AND NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = destination AND status = 'Queued' AND attempt_count = 0
+                         AND coalesce(not_before <= clock_timestamp(), true)) THEN
+        RETURN false;
+    END IF;
+    UPDATE session_slots SET holder = successor, expires_at = clock_timestamp() + make_interval(secs => seconds)
+    WHERE holder = who AND expires_at >= clock_timestamp();
+    RETURN FOUND;
+END $$;
+COMMENT ON FUNCTION pass_session_slot IS 'Keeps a slot for an idle session, or gives it to the next attempt of the same host. False if the slot has expired, or if anybody else may need it.';
+REVOKE ALL ON FUNCTION pass_session_slot FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION pass_session_slot TO waybill_worker;
+
 CREATE FUNCTION blame_other_session(destination uuid, asking uuid, worker text, login_seconds float8, idle_seconds float8)
 RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

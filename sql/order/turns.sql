@@ -77,34 +77,31 @@ END $$;
 COMMENT ON FUNCTION take_turn IS 'Gives the key of a claimed job its turn and its number, unless it has them.';
 REVOKE ALL ON FUNCTION take_turn FROM PUBLIC;
 
-CREATE FUNCTION keep_order() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION keep_order(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     turn turns;
+    has_left_the_line boolean := changed.status IN ('Canceled', 'Stopped') OR changed.destination_id <> former.destination_id;
 BEGIN
     -- It sent nothing there, and cannot be replaced. A set of which a part has left keeps its turn until a person releases it.
-    IF NEW.status IN ('Canceled', 'Stopped') OR NEW.destination_id <> OLD.destination_id
-       OR (NEW.status = 'Rejected' AND NOT set_has_begun(NEW.id)
-           AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = NEW.id AND status = 'Running')) THEN
-        DELETE FROM turns WHERE original_job_id = NEW.id RETURNING * INTO turn;
+    IF changed.status = 'Rejected' AND NOT has_left_the_line THEN
+        has_left_the_line := NOT set_has_begun(changed.id) AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = changed.id AND status = 'Running');
+    END IF;
+    IF has_left_the_line THEN
+        DELETE FROM turns WHERE original_job_id = changed.id RETURNING * INTO turn;
         IF FOUND THEN
             PERFORM give_back_serial(turn);
         END IF;
     END IF;
-    IF NOT EXISTS (SELECT FROM destinations WHERE id = OLD.destination_id AND rules ? 'in_order') THEN
-        RETURN NULL;
-    ELSIF NEW.status <> 'Running' THEN
-        PERFORM wake_next(OLD.destination_id);
-    ELSIF NEW.member_of IS NULL AND NEW.resends IS NULL THEN
-        PERFORM take_turn(NEW);
+    IF NOT EXISTS (SELECT FROM destinations WHERE id = former.destination_id AND rules ? 'in_order') THEN
+        RETURN;
+    ELSIF changed.status <> 'Running' THEN
+        PERFORM wake_next(former.destination_id);
+    ELSIF changed.member_of IS NULL AND changed.resends IS NULL THEN
+        PERFORM take_turn(changed);
     END IF;
-    RETURN NULL;
 END $$;
 COMMENT ON FUNCTION keep_order IS 'A claim takes a turn and a number; an end wakes the next job.';
-
-CREATE TRIGGER keep_order AFTER UPDATE OF status, destination_id ON export_jobs FOR EACH ROW
-    WHEN ((NEW.status <> OLD.status AND NEW.status NOT IN ('Queued', 'Delivering')) OR NEW.destination_id <> OLD.destination_id)
-    EXECUTE FUNCTION keep_order();
+REVOKE ALL ON FUNCTION keep_order FROM PUBLIC;
 
 CREATE FUNCTION wake_next(destination uuid) RETURNS void
 LANGUAGE plpgsql AS $$

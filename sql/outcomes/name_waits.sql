@@ -35,23 +35,18 @@ COMMENT ON FUNCTION prolong_name_wait IS 'Records that the file is still there, 
 REVOKE ALL ON FUNCTION prolong_name_wait FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION prolong_name_wait TO waybill_worker;
 
-CREATE FUNCTION end_name_wait() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION end_name_wait(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     ended name_waits;
 BEGIN
-    DELETE FROM name_waits WHERE job_id = NEW.id RETURNING * INTO ended;
+    DELETE FROM name_waits WHERE job_id = changed.id RETURNING * INTO ended;
     IF FOUND THEN
         PERFORM wake_job(job_id)
         FROM (SELECT job_id FROM name_waits WHERE destination_id = ended.destination_id AND name = ended.name ORDER BY due_at, job_id LIMIT 1) AS oldest;
     END IF;
-    RETURN NULL;
 END $$;
 COMMENT ON FUNCTION end_name_wait IS 'Takes a job out of the line for its name, and wakes the next. An edit may give the job another name.';
-
-CREATE TRIGGER end_name_wait AFTER UPDATE OF status, version ON export_jobs FOR EACH ROW
-    WHEN ((NEW.status <> OLD.status AND NEW.status NOT IN ('Queued', 'Running', 'Delivering')) OR NEW.version <> OLD.version)
-    EXECUTE FUNCTION end_name_wait();
+REVOKE ALL ON FUNCTION end_name_wait FROM PUBLIC;
 
 CREATE FUNCTION name_wait_conditions(job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 DECLARE

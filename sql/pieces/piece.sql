@@ -47,8 +47,9 @@ END $$;
 COMMENT ON FUNCTION is_queued_piece IS 'No row of such a job''s batch has arrived or returned. It only saves time, where thousands of pieces wait.';
 REVOKE ALL ON FUNCTION is_queued_piece FROM PUBLIC;
 
+-- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION debts_of_piece(batch row_batches) RETURNS TABLE (key uuid, why text, needs_person boolean, is_carried boolean)
-LANGUAGE plpgsql STABLE ROWS 10 AS $$
+LANGUAGE plpgsql STABLE ROWS 10 SET enable_seqscan = off AS $$
 BEGIN
     IF batch.returned_at IS NULL AND NOT batch.was_passed AND NOT batch.has_debts THEN
         RETURN;

@@ -1,7 +1,8 @@
 -- A balance compares the record with what the source has now. It finds owed rows, and takes none.
 
+-- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION standing_of_rows(keys uuid[]) RETURNS TABLE (place bigint, standing text, digest bigint, built_at timestamptz, job uuid)
-LANGUAGE plpgsql STABLE SET enable_hashjoin = on SET work_mem = '32MB' AS $$
+LANGUAGE plpgsql STABLE SET enable_hashjoin = on SET work_mem = '32MB' SET enable_seqscan = off AS $$
 BEGIN
     RETURN QUERY
     WITH found AS MATERIALIZED (

@@ -120,7 +120,8 @@ END $$;
 COMMENT ON FUNCTION raise_debts IS 'Opens a problem for each file whose owed rows do not leave by themselves.';
 REVOKE ALL ON FUNCTION raise_debts FROM PUBLIC;
 
-CREATE FUNCTION settle_record(of_record integer) RETURNS boolean LANGUAGE plpgsql AS $$
+-- A plan that was made while the tables were small would read one of them again for each batch.
+CREATE FUNCTION settle_record(of_record integer) RETURNS boolean LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     batch row_batches;
     paying record;
@@ -223,7 +224,8 @@ END $$;
 COMMENT ON FUNCTION was_released_whole IS 'True if a person has released all rows of a delivered file since the partner last spoke against it.';
 REVOKE ALL ON FUNCTION was_released_whole FROM PUBLIC;
 
-CREATE FUNCTION state_with_rows(tenant uuid, of_key text, of_file text, shown uuid) RETURNS text LANGUAGE plpgsql STABLE AS $$
+-- A plan that was made while the tables were small would read one of them again for each batch.
+CREATE FUNCTION state_with_rows(tenant uuid, of_key text, of_file text, shown uuid) RETURNS text LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     batch row_batches;
     has_failed boolean := of_file IN ('failed', 'rejected');

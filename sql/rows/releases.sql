@@ -1,7 +1,8 @@
 -- A row that may have arrived leaves again only after a person has released it.
 
+-- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION release_rows(of_record integer, keys uuid[], person text, why text) RETURNS integer
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     release bigint;
     holders bigint[];
@@ -35,8 +36,9 @@ COMMENT ON FUNCTION release_rows IS 'Lets rows leave again, by a person''s decis
 REVOKE ALL ON FUNCTION release_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_rows TO waybill_api;
 
+-- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION refused_rows_on_record(of_job uuid) RETURNS TABLE (row_digest uuid, record_id integer, is_disputed boolean, is_current boolean)
-LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off SET jit = off AS $$
 BEGIN
     RETURN QUERY
     WITH carried AS MATERIALIZED (

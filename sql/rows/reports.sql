@@ -1,6 +1,7 @@
 -- Counts and sums of what is owed are for everybody who may read. Keys are only for those who may see content.
 
-CREATE FUNCTION owed_rows_of(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+-- A plan that was made while the tables were small would read one of them again for each batch.
+CREATE FUNCTION owed_rows_of(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     batches row_batches[] := ARRAY(SELECT one FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS one);
 BEGIN
@@ -19,7 +20,8 @@ END $$;
 COMMENT ON FUNCTION owed_rows_of IS 'How many rows a job''s delivery owes, by the reason.';
 REVOKE ALL ON FUNCTION owed_rows_of FROM PUBLIC;
 
-CREATE FUNCTION sums_of(senders export_jobs[]) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+-- A plan that was made while the tables were small would read one of them again for each row.
+CREATE FUNCTION sums_of(senders export_jobs[]) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 BEGIN
     RETURN (
         SELECT coalesce(jsonb_agg(total ORDER BY query, currency), '[]') FROM (

@@ -1,6 +1,8 @@
 -- The rows of a file that never left go into a later file, and those of a file that did leave never do.
 
-CREATE FUNCTION delivered_until(of_record integer, scope bytea) RETURNS timestamptz LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+-- A plan that was made while the tables were small would read one of them again for each batch.
+CREATE FUNCTION delivered_until(of_record integer, scope bytea) RETURNS timestamptz
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     first_unsettled timestamptz;
     latest timestamptz;
@@ -96,22 +98,22 @@ END $$;
 COMMENT ON FUNCTION review_row_batch IS 'Writes down how a batch stands. Without may_return it keeps its rows, which a replacement can then still send from the kept file.';
 REVOKE ALL ON FUNCTION review_row_batch FROM PUBLIC;
 
-CREATE FUNCTION reopen_rows() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION reopen_rows(tenant uuid, destination uuid, of_key text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    PERFORM FROM row_records WHERE destination_id = NEW.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
     IF FOUND THEN
-        PERFORM review_row_batch(batch_id, false)
-        FROM export_jobs AS job, rows_carried_by(job) WHERE job.tenant_id = NEW.tenant_id
-          -- NEW is a job, or an event about one.
-          AND job.delivery_key = coalesce(to_jsonb(NEW) ->> 'delivery_key', to_jsonb(NEW) #>> '{detail,delivery_key}');
+        PERFORM review_row_batch(batch_id, false) FROM export_jobs AS job, rows_carried_by(job) WHERE job.tenant_id = tenant AND job.delivery_key = of_key;
     END IF;
-    RETURN NULL;
 END $$;
 COMMENT ON FUNCTION reopen_rows IS 'Reviews the rows of a delivery whose recorded outcome has changed or is disputed. Rows that may have arrived count again at once.';
+REVOKE ALL ON FUNCTION reopen_rows FROM PUBLIC;
 
-CREATE TRIGGER reopen_rows AFTER UPDATE OF status ON export_jobs FOR EACH ROW
-    WHEN (NEW.status <> OLD.status AND (OLD.status IN ('Completed', 'Failed', 'OutcomeUnknown') OR NEW.failure_reason = 'OriginalDelivered'))
-    EXECUTE FUNCTION reopen_rows();
+CREATE FUNCTION follow_contradiction() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    PERFORM reopen_rows(NEW.tenant_id, NEW.destination_id, NEW.detail ->> 'delivery_key');
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION follow_contradiction IS 'Reviews the rows of a delivery against whose outcome evidence speaks.';
 
-CREATE TRIGGER reopen_rows AFTER INSERT ON events FOR EACH ROW WHEN (NEW.type = 'job.contradicted') EXECUTE FUNCTION reopen_rows();
+CREATE TRIGGER review_contradicted AFTER INSERT ON events FOR EACH ROW WHEN (NEW.type = 'job.contradicted') EXECUTE FUNCTION follow_contradiction();

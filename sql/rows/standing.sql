@@ -129,12 +129,13 @@ BEGIN
         RETURN CASE WHEN rule = 'changes' AND batch.was_passed AND EXISTS (
             SELECT FROM row_entries AS own, entries_of_row(own.key) AS other
             WHERE own.batch_id = named AND NOT own.is_current AND own.position <@ positions
-              AND other.batch_id > named AND other.digest IS DISTINCT FROM own.digest
+              -- Without `+ 0`, a plan may read all later batches for each row, if the statistics do not know them yet.
+              AND other.batch_id + 0 > named AND other.digest IS DISTINCT FROM own.digest
               AND other.position <@ (SELECT held FROM row_batches WHERE id = other.batch_id)) THEN 'outdated' END;
     ELSIF batch.was_passed AND EXISTS (
         SELECT FROM row_entries AS own
         WHERE batch_id = named AND NOT is_current AND position <@ positions
-          AND (released_by IS NOT NULL OR EXISTS (SELECT FROM holders_of_row(own.key) WHERE batch_id > named))) THEN
+          AND (released_by IS NOT NULL OR EXISTS (SELECT FROM holders_of_row(own.key) WHERE batch_id + 0 > named))) THEN
         RETURN 'decided';
     ELSIF EXISTS (SELECT FROM row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at AND id <> named) THEN
         RETURN CASE WHEN EXISTS (
@@ -176,22 +177,18 @@ REVOKE ALL ON FUNCTION row_conditions FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION row_conditions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
-CREATE FUNCTION guard_rows() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION guard_rows(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     obstacle text;
 BEGIN
     -- A review either sees this job as it leaves, or has committed before the next statement.
-    PERFORM FROM row_records WHERE destination_id = NEW.destination_id AND retired_at IS NULL ORDER BY id FOR SHARE;
+    PERFORM FROM row_records WHERE destination_id = changed.destination_id AND retired_at IS NULL ORDER BY id FOR SHARE;
     IF FOUND THEN
-        obstacle := coalesce(why_rows_wait(NEW.destination_id), obstacle_of_rows_in(NEW));
+        obstacle := coalesce(why_rows_wait(changed.destination_id), obstacle_of_rows_in(changed));
     END IF;
     IF obstacle IS NOT NULL THEN
-        RAISE EXCEPTION 'the rows of job % must not leave (%)', NEW.id, obstacle USING ERRCODE = 'WB010';
+        RAISE EXCEPTION 'the rows of job % must not leave (%)', changed.id, obstacle USING ERRCODE = 'WB010';
     END IF;
-    RETURN NEW;
 END $$;
 COMMENT ON FUNCTION guard_rows IS 'Refuses cutoff 2 for a file whose rows the record has not given to it, or has taken from it since.';
-
-CREATE TRIGGER guard_rows BEFORE UPDATE OF status ON export_jobs FOR EACH ROW
-    WHEN (OLD.status = 'Running' AND NEW.status = 'Delivering') EXECUTE FUNCTION guard_rows();
+REVOKE ALL ON FUNCTION guard_rows FROM PUBLIC;

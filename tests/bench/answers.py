@@ -7,10 +7,11 @@ from xml.etree import ElementTree
 from xml.parsers import expat
 
 from figures import Figures, Plan, Row, median
+from formats import edit
 from rig import INBOX, WAYBILL, Rig
 from servers import Process, run, sftp, timed, until
 
-PAYMENTS = "SELECT 'R-' || n AS id FROM generate_series(1, :rows::integer) AS n"
+PAYMENTS = "SELECT 'R-' || n AS id FROM generate_series(:first::integer + 1, :first::integer + :rows::integer) AS n"
 READER = '\n[answers]\nbuiltin = "pain002"\nname = "*.xml"\nperiod_seconds = 86400\nevery_seconds = 86400\n'
 NAMESPACE = "urn:iso:std:iso:20022:tech:xsd:pain.002.001.03"
 HEAD = """<Document xmlns="{namespace}"><CstmrPmtStsRpt>
@@ -26,11 +27,11 @@ ACCEPTED, REFUSED = "<TxSts>ACSC</TxSts>", "<TxSts>RJCT</TxSts><StsRsnInf><Rsn><
 ROWS_A_MIB = 3650
 
 
-def write_report(file: Path, key: str, rows: int) -> None:
+def write_report(file: Path, key: str, rows: int, first: int = 0) -> None:
     """A pain.002 that lists every payment, and refuses one in a hundred."""
     with file.open("w") as report:
         report.write(HEAD.format(namespace=NAMESPACE, key=key))
-        report.writelines(PAYMENT.format(row=n, status=ACCEPTED if n % 100 else REFUSED) for n in range(1, rows + 1))
+        report.writelines(PAYMENT.format(row=n, status=ACCEPTED if n % 100 else REFUSED) for n in range(first + 1, first + rows + 1))
         report.write("</OrgnlPmtInfAndSts></CstmrPmtStsRpt></Document>\n")
 
 
@@ -55,22 +56,25 @@ def load(rig: Rig, file: Path) -> float:
 
 def reading(rig: Rig, plan: Plan) -> Figures:
     (small, large), numbers = plan.size((10, 100), (2, 20)), count()
-    rig.add("bank", PAYMENTS, rig.ssh_port)
-    manifest = Path("partners/bank/partner.toml")
-    manifest.write_text(manifest.read_text() + READER)
+    firsts = count(0, large * ROWS_A_MIB)
+    for bank, rule in {"bank": "", "keyed": '\nrow_key = ["id"]\nsend = "once"'}.items():
+        rig.add(bank, PAYMENTS, rig.ssh_port)
+        edit(f"partners/{bank}/destinations.toml", "all_rows = true", f"all_rows = true{rule}")
+        manifest = Path(f"partners/{bank}/partner.toml")
+        manifest.write_text(manifest.read_text() + READER)
     rig.sql("CREATE TABLE results (id text, result text); CREATE INDEX ON results (id)")
 
-    def deliver(host: Process, mib: int) -> str:
-        rig.deliver(host, "bank", 1, rows=mib * ROWS_A_MIB)
+    def deliver(host: Process, mib: int, bank: str = "bank", first: int = 0) -> str:
+        rig.deliver(host, bank, 1, rows=mib * ROWS_A_MIB, first=first)
         return str(rig.sql("SELECT delivery_key FROM export_jobs ORDER BY created_at DESC LIMIT 1"))
 
-    def answer(key: str, mib: int) -> dict[str, float]:
+    def answer(key: str, mib: int, bank: str = "bank", first: int = 0) -> dict[str, float]:
         """The seconds from the listing to the job's standing. It fails unless that has the right counts."""
         rows, name = mib * ROWS_A_MIB, f"{next(numbers)}.xml"
-        write_report(Path("report"), key, rows)
+        write_report(Path("report"), key, rows, first)
         Path("report").rename(INBOX / name)
         rig.sql("CHECKPOINT")
-        run(WAYBILL, "answer", "fetch", "bank")
+        run(WAYBILL, "answer", "fetch", bank)
         until("the answer", lambda: rig.sql("SELECT read_at FROM answers WHERE name = %s", name), every=0.25)
         standing = "FROM job_answers JOIN answers ON id = answer_id WHERE name = %s"
         if rig.sql(f"SELECT ARRAY[accepted_rows, refused_rows] {standing}", name) != [rows - rows // 100, rows // 100]:
@@ -80,7 +84,9 @@ def reading(rig: Rig, plan: Plan) -> Figures:
         return {step: rig.sql(f"SELECT {span} {standing}", name).total_seconds() for step, span in steps.items()}
 
     def turn() -> dict[str, float]:
-        ours = answer(deliver(host, large), large)
+        first = next(firsts)
+        keyed = answer(deliver(host, large, "keyed", first), large, "keyed", first)
+        ours = answer(deliver(host, large), large) | {"keyed": keyed["whole"]}
         get = timed(*sftp(rig.ssh_port), feed="get read fetched")
         return ours | {"expat": get + parse(Path("fetched")), "script": get + load(rig, Path("fetched"))}
 
@@ -97,6 +103,7 @@ def reading(rig: Rig, plan: Plan) -> Figures:
         taken = plan.turns(turn)
     work = f"a pain.002 of {(INBOX / 'read').stat().st_size / 2**20:.0f} MiB with {large * ROWS_A_MIB:,} payments"
     yield Row(work, "`sftp`, then Python's `iterparse` and COPY", "s", taken["whole"], taken["script"])
+    yield Row("the same for a query with a `row_key`", "that script", "s", taken["keyed"], taken["script"])
     yield Row(work, "`sftp`, then expat, which only checks the XML", "s", taken["whole"], taken["expat"])
     yield Row("the host's peak memory in reading it", f"an answer of {small} MiB", "MiB", at_large, at_small)
     yield f"Of Waybill's time, adding up the results takes {median(taken['add up'])} s."

@@ -4,6 +4,7 @@ from itertools import count
 from pathlib import Path
 
 from figures import Figures, Plan, Row
+from formats import edit
 from large_files import create_contacts
 from rig import WAYBILL, Rig, emptied_inbox
 from servers import Process, run, timed
@@ -61,6 +62,8 @@ def growth(rig: Rig, plan: Plan) -> Figures:
     many, fresh = plan.size(10_000_000, 1_000_000), count(STEP, STEP)
     add(rig, "once", NUMBERS, "once")
     add(rig, "plain", NUMBERS, None)
+    # Under another name, the server counts as another account.
+    edit("partners/plain/destinations.toml", 'host = "127.0.0.1"', 'host = "localhost"')
     with rig.host():
         pass  # The hosts that are measured compile nothing.
 

@@ -154,8 +154,10 @@ def difference(url: str) -> str:
     gone = [name for name in before if before[name].defined_by == defined[name].defined_by]
     gone.sort(key=lambda name: (name.startswith("FUNCTION"), name))
     names = {source.name for source in sources}
-    early = "".join(f"DROP {name};\n" for name in gone if name.partition("(")[0] in names)
-    late = "".join(f"DROP {name};\n" for name in gone if name.partition("(")[0] not in names)
+    # A trigger may depend on a function whose signature changes.
+    first = [name for name in gone if name.startswith("TRIGGER") or name.partition("(")[0] in names]
+    early = "".join(f"DROP {name};\n" for name in first)
+    late = "".join(f"DROP {name};\n" for name in gone if name not in first)
     [after] = snapshots(url, "".join(as_new(*item) for item in before.items()) + early + located(sources) + late)
 
     signatures = {name.partition("(")[0]: name for name in after}

@@ -11,7 +11,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 
 HEAD = """\
--- The schema that the files in migrations/ lead to: first the tables, then the views, then the functions, each by name.
+-- The schema that the files in migrations/ lead to: the tables, views, types and functions, each by name.
 --
 -- `make prepare` generates this file. To change the schema, edit sql/ or add a migration, and run that command.
 -- The file is for reading. Only `waybill migrate` sets a database up, and it also inserts the rows of the `allowed_*` tables.
@@ -21,12 +21,12 @@ ENTRY = re.compile(r"^--\n-- Name: (.*); Type: (.*); Schema: .*\n--\n", re.MULTI
 COMMENT = re.compile(r"COMMENT ON (?:COLUMN \S+\.(\w+)|.*?) IS '(.*)';", re.DOTALL)
 GRANT = re.compile(r"GRANT (\S+) ON (TABLE|FUNCTION) .* TO (\w+);")
 DEFAULT_SEQUENCE = re.compile(r" \(\s+SEQUENCE NAME \S+\s+START WITH 1\s+INCREMENT BY 1\s+NO MINVALUE\s+NO MAXVALUE\s+CACHE 1\s+\)")
-KINDS = ["TABLE", "VIEW", "FUNCTION"]
+KINDS = ["TABLE", "VIEW", "TYPE", "FUNCTION"]
 
 
 @dataclass
 class Subject:
-    """A table, view or function, with everything that belongs to it."""
+    """A table, view, type or function, with everything that belongs to it."""
 
     kind: str
     definition: str

@@ -92,9 +92,10 @@ impl AnswerFetcher {
             Some(terms) => Box::pin(api_results::fetch_due(&visit, terms, &self.sessions)).await.map(|()| false),
             None => folder::fetch_new(&visit, &self.sessions, &mut memory).await,
         };
+        let last_download = memory.last_download.take();
         self.memories.put_back(round.destination, memory);
         // What was stored before a failure is read all the same.
-        let read = reading::read_stored(&visit).await;
+        let read = reading::read_stored(&visit, last_download.as_ref()).await;
         match (fetched, read) {
             (Err(error), _) | (_, Err(error)) => Some(error.to_string()),
             (Ok(true), Ok(())) if readers.iter().any(|rules| rules.accepts_by_silence) => {

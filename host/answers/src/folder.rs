@@ -111,6 +111,7 @@ async fn fetch_over(visit: &Visit<'_>, session: &Session, memory: &mut FolderMem
                 let content =
                     StoredContent { upload: Uuid::new_v4(), bytes: fetched.bytes(), sha256: fetched.sha256() };
                 visit.uploads.store(visit.pool, content.upload, &fetched).await?;
+                memory.last_download = Some((content.upload, fetched));
                 Some(content)
             }
             // One file that we may not read does not hide the others.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_rules::job::facts::Entry;
+use waybill_spool::SpoolFile;
 
 /// Where each file costs requests of its own, every round looks for changes of only so many of the latest answers.
 const WATCHED_FILES: usize = 10;
@@ -32,6 +33,8 @@ pub(crate) struct FolderMemory {
     new_files: HashMap<String, (Entry, Instant)>,
     old_names: Arc<HashSet<String>>,
     all_listed_at: Option<Instant>,
+    /// The answer that this round has stored last, by the id of its upload. Its reader then needs no copy from the database.
+    pub last_download: Option<(Uuid, SpoolFile)>,
 }
 
 impl FolderMemory {

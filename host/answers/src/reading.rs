@@ -2,8 +2,11 @@
 
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
 use waybill_plugin::{AnswerError, AnswerReading};
 use waybill_rules::answers::{AnswerResult, Finding, ReaderChoice, Subject, TieBy};
+use waybill_rules::policy::Upload;
 use waybill_source::{RowLabel, RowSecret};
 use waybill_spool::SpoolFile;
 use waybill_store::answers::reading::{self, Reading, ReadingEnd, RecordedFinding, UnreadAnswer};
@@ -15,20 +18,26 @@ use crate::visit::Visit;
 use crate::{other_kinds, pages};
 
 /// How many findings one statement records.
-const CHUNK_FINDINGS: usize = 2048;
+const CHUNK_FINDINGS: usize = 4096;
+/// A reader goes on while the findings of so many of its calls wait for the database.
+const WAITING_CALLS: usize = 4;
 /// Stands before the word that names a group, so that its digest is no row's. The words of findings have no such character.
 const GROUP_MARK: &str = "\0";
 
 /// Reads all answers that wait. One that fails for a reason of the host's does not keep the others waiting.
-pub(crate) async fn read_stored(visit: &Visit<'_>) -> Result<(), RoundError> {
+pub(crate) async fn read_stored(visit: &Visit<'_>, at_hand: Option<&(Uuid, SpoolFile)>) -> Result<(), RoundError> {
     let mut result = Ok(());
     for answer in reading::unread(visit.pool, visit.round, &visit.rules.digest).await? {
-        result = result.and(read_one(visit, &answer).await);
+        result = result.and(read_one(visit, &answer, at_hand).await);
     }
     result
 }
 
-async fn read_one(visit: &Visit<'_>, answer: &UnreadAnswer) -> Result<(), RoundError> {
+async fn read_one(
+    visit: &Visit<'_>,
+    answer: &UnreadAnswer,
+    at_hand: Option<&(Uuid, SpoolFile)>,
+) -> Result<(), RoundError> {
     let readers = visit.readers_of(&answer.name);
     let visit = readers.first().unwrap_or(visit);
     let Some(mut reading) = reading::begin(visit.pool, answer.id, visit.rules).await? else { return Ok(()) };
@@ -40,7 +49,7 @@ async fn read_one(visit: &Visit<'_>, answer: &UnreadAnswer) -> Result<(), RoundE
                 visit.most_bytes(&answer.name) >> 20
             ),
         },
-        Some(upload) => match visit.uploads.fetch(visit.pool, upload, visit.spool).await {
+        Some(upload) => match content_of(visit, upload, at_hand).await {
             Ok(file) => match try_readers(&readers, &mut reading, answer, content.insert(file)).await? {
                 Some(end) => end,
                 None => return Ok(()),
@@ -63,6 +72,17 @@ async fn read_one(visit: &Visit<'_>, answer: &UnreadAnswer) -> Result<(), RoundE
     match (end, content) {
         (ReadingEnd::Read { .. }, Some(whole)) => retire_beginnings(visit, answer, &whole).await,
         _ => Ok(()),
+    }
+}
+
+async fn content_of(
+    visit: &Visit<'_>,
+    upload: &Upload,
+    at_hand: Option<&(Uuid, SpoolFile)>,
+) -> Result<SpoolFile, UploadError> {
+    match at_hand {
+        Some((id, file)) if *id == upload.id => Ok(file.clone()),
+        _ => visit.uploads.fetch(visit.pool, upload, visit.spool).await,
     }
 }
 
@@ -123,7 +143,7 @@ async fn read_file(
     let pattern = &visit.rules.name;
     let named = pattern.quote_in(&answer.name).zip(pattern.quotes());
     let mut recorder = Recorder { visit, reading, secret: row_secret(visit).await?, named, next_number: 0 };
-    let (sender, receiver) = mpsc::channel(2);
+    let (sender, receiver) = mpsc::channel(WAITING_CALLS);
     let (read, recorded) =
         tokio::join!(Box::pin(pages::read(visit, answer, file.clone(), sender)), recorder.record_all(receiver));
     recorded?;
@@ -179,19 +199,29 @@ struct Recorder<'a> {
 impl Recorder<'_> {
     /// Records until the reader has ended. After a failure the channel is closed, which ends the reader.
     async fn record_all(&mut self, mut receiver: mpsc::Receiver<Vec<Finding>>) -> Result<(), RoundError> {
-        while let Some(findings) = receiver.recv().await {
-            if findings.is_empty() {
-                reading::end_report(self.visit.pool, self.reading).await?;
+        let mut waiting = Vec::new();
+        while receiver.recv_many(&mut waiting, WAITING_CALLS).await > 0 {
+            let mut gathered = Vec::new();
+            for mut findings in waiting.drain(..) {
+                if findings.is_empty() {
+                    self.record(std::mem::take(&mut gathered)).await?;
+                    reading::end_report(self.visit.pool, self.reading).await?;
+                }
+                gathered.append(&mut findings);
             }
-            self.record(findings).await?;
+            self.record(gathered).await?;
         }
         Ok(())
     }
 
     async fn record(&mut self, findings: Vec<Finding>) -> Result<(), RoundError> {
-        let recorded: Vec<_> = findings.into_iter().map(|finding| self.convert(finding)).collect();
-        for chunk in recorded.chunks(CHUNK_FINDINGS) {
-            if !reading::add_findings(self.visit.pool, self.reading, chunk).await? {
+        let mut findings = findings.into_iter();
+        while findings.len() > 0 {
+            let chunk: Vec<_> = findings.by_ref().take(CHUNK_FINDINGS).map(|finding| self.convert(finding)).collect();
+            // The reader computes in this task, and would hold up the statement.
+            let (pool, reading) = (self.visit.pool.clone(), self.reading);
+            let adding = tokio::spawn(async move { reading::add_findings(&pool, reading, &chunk).await });
+            if !AbortOnDropHandle::new(adding).await.map_err(|error| RoundError::Reading(error.to_string()))?? {
                 return Err(RoundError::Reading("another host has begun to read it".to_owned()));
             }
         }
@@ -230,12 +260,12 @@ impl Recorder<'_> {
         RecordedFinding {
             number: self.next_number,
             quote: delivery.or(named.map(|(word, _)| word.to_owned())),
-            quoted_as: named.map(|(_, kind)| kind),
-            subject,
+            quoted_as: named.map(|(_, kind)| kind.code().to_owned()),
+            subject: subject.to_owned(),
             digest,
             words: words.filter(|_| is_shown),
-            counted,
-            result,
+            counted: counted.map(u64::cast_signed),
+            result: result.code().to_owned(),
             code,
             reason,
             is_notice,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use waybill_plugin::RedactionSet;
 use waybill_remote::{Names, Reader, ServerProof, Session};
 use waybill_rules::job::evidence::{Evidence, Receipt};
-use waybill_rules::job::facts::FileFacts;
+use waybill_rules::job::facts::{FileFacts, Found};
 use waybill_rules::job::status::FailureReason;
 use waybill_rules::job::verdict::SendDecision;
 use waybill_spool::SpoolFile;
@@ -93,7 +93,7 @@ async fn check_and_authorize(
         server_check::try_parts(context, record, session, &expected.name).await?;
     }
     let prepared = PreparedDelivery { file, handed, expected, names, location, proof };
-    let tried = try_plugin_baseline(context, session, &prepared).await;
+    let tried = try_plugin_baseline(context, session, &prepared, &name_check.observation.found).await;
     // After cutoff 2 the job could no longer return to the queue.
     if context.destination.account().asked_wait().is_some() {
         return Err(AttemptEnd::Released(ReleaseReason::LookFailed {
@@ -147,8 +147,10 @@ async fn try_plugin_baseline(
     context: &AttemptContext,
     session: &Session,
     prepared: &PreparedDelivery,
+    found: &Found,
 ) -> Result<(), AttemptEnd> {
-    let reader = Reader::new(session.clone(), Arc::clone(&prepared.names), context.stop.token().clone());
+    let reader =
+        Reader::new(session.clone(), Arc::clone(&prepared.names), context.stop.token().clone()).with_observation(found);
     let name = &prepared.expected.name;
     let (destination, stop) = (&context.destination, context.stop.token());
     let listed = context.bundle.baseline(destination, &context.job, name, reader.clone(), &prepared.handed, stop).await;

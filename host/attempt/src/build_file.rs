@@ -38,7 +38,8 @@ pub(super) async fn prepare(
             ReadyFile { file, name: Some(name), rows, handed: Arc::default() }
         }
         FilePlan::Build { compares_content, may_keep } => {
-            let built = build(&context, record, Wanted { digest: compares_content, row_tables: may_keep }).await?;
+            let wanted = Wanted { digest: compares_content, row_tables: may_keep, clear_text: may_keep };
+            let built = build(&context, record, wanted).await?;
             admit_and_keep(&context, record, built, may_keep).await?
         }
     };

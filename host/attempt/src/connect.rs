@@ -12,12 +12,12 @@ use super::record::{AttemptEnd, ReleaseReason};
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Takes a kept session or logs in. A stop signal ends the wait.
-pub(super) async fn connect(context: &AttemptContext) -> Result<Session, AttemptEnd> {
+pub(super) async fn connect(context: &AttemptContext, job_age: Duration) -> Result<Session, AttemptEnd> {
     let account = context.destination.account();
     tokio::select! {
         biased;
         () = context.stop.token().cancelled() => Err(stopped(context, "connecting")),
-        session = context.resources.sessions.checkout(context.destination.id, &account) => {
+        session = context.resources.sessions.checkout_for_job(context.destination.id, &account, job_age) => {
             let session = session.map_err(|error| AttemptEnd::Released(ReleaseReason::Partner(error)))?;
             Ok(session.for_delivery(&context.job.delivery_key))
         }

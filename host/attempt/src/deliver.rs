@@ -81,7 +81,6 @@ pub(super) async fn deliver(
         overwrite_agreed: baseline.overwrite,
         baseline_showed_file: matches!(baseline.look.found, Found::Present(_)),
     };
-    let reader = plugin_reader(session, &names, contract);
     let journal = Arc::new(AttemptJournal::new(Arc::clone(record), contract, context.resources.spool.clone()));
     // With a temporary file the fence comes after the upload, and enforces `not_after` itself.
     let not_after = if form.has_temporary() { None } else { record.not_after().await };
@@ -97,6 +96,7 @@ pub(super) async fn deliver(
         journal: Arc::clone(&journal) as Arc<dyn Journal>,
     };
     let writer = remote::Writer::new(parts);
+    let reader = plugin_reader(session, &names, contract).beside_writer(writer.linked_file());
     if baseline.is_new_content {
         writer.mark_new_content();
     }
@@ -126,7 +126,8 @@ pub(super) async fn deliver(
         wait_for_settle_time(context).await;
     }
     let since_reply = replied_at.elapsed();
-    let read_back = read_back(context, &sending, &baseline.evidence, &reader);
+    let shown = writer.linked_file().entry().filter(|_| contract.settle.is_none());
+    let read_back = ReadBack { shown, ..read_back(context, &sending, &baseline.evidence, &reader) };
     let lookup = RecordLookup { record: record.as_ref(), job: context.job.id };
     let session = &session.clone().with_fields(writer.reply_fields());
     let observation =
@@ -142,7 +143,7 @@ fn read_back(context: &AttemptContext, sending: &WriteOutcome, evidence: &[Evide
     let is_unread = is_left_unread(&manifest.contract, acknowledged.map(|(form, _)| *form), evidence)
         && !context.destination.is_rehearsed();
     let up_to = if is_unread { 0 } else { manifest.limits.read_back_bytes() };
-    ReadBack { up_to, by_plugin: reader.has_read_final_name() }
+    ReadBack { up_to, by_plugin: reader.has_read_final_name(), shown: None }
 }
 
 fn receipt(sending: &WriteOutcome) -> Receipt {

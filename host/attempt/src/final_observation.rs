@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use waybill_remote::{Names, Session, WriteOutcome};
 use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
-use waybill_rules::job::facts::Listing;
+use waybill_rules::job::facts::{Entry, Listing};
 
 use super::acknowledgments::{self, AcknowledgmentFindings, AcknowledgmentQuery, UncountedAcknowledgments};
 use super::baseline::Baseline;
@@ -25,12 +25,13 @@ pub(super) struct FinalObservation {
 }
 
 /// Whether the file under the final name is read back.
-#[derive(Clone, Copy)]
 pub(super) struct ReadBack {
     /// The size in bytes of the largest file that is read.
     pub up_to: u64,
     /// The plugin has read the file already.
     pub by_plugin: bool,
+    /// The file as the server has just shown it, with its reply to the publish.
+    pub shown: Option<Entry>,
 }
 
 /// Observes everything that the conclusion depends on.
@@ -61,10 +62,19 @@ pub(super) async fn observe(
         Some(Ok(fresh)) => fresh,
         Some(Err(why)) => return nothing_known(names, there_before, why),
     };
-    let (mut final_name, was_read) = session.observe_and_read(&names.final_name, read_back.up_to).await;
+    let shown = read_back.shown.filter(|_| same_session);
+    let is_linked = shown.is_some();
+    let (mut final_name, was_read) = match shown {
+        Some(shown) => session.read_shown_file(shown, read_back.up_to).await,
+        None => session.observe_and_read(&names.final_name, read_back.up_to).await,
+    };
+    let observe_temporary = async || Some(session.observe(names.temporary.as_deref()?, 0).await);
+    let mut temporary = None;
     if was_read || read_back.by_plugin {
         let as_read = final_name;
-        final_name = session.observe_after_read(as_read.clone()).await;
+        // Once the link is confirmed, the order of these two observations means nothing.
+        let with_it = async { if is_linked { observe_temporary().await } else { None } };
+        (final_name, temporary) = futures::join!(session.observe_after_read(as_read.clone()), with_it);
         // A read can end its session, as when the server never replies to the close.
         if !session.is_usable()
             && let Ok(another) = reconnect(context).await
@@ -72,10 +82,9 @@ pub(super) async fn observe(
             final_name = another.observe_after_read(as_read).await;
         }
     }
-    let temporary = match &names.temporary {
-        Some(name) => Some(session.observe(name, 0).await),
-        None => None,
-    };
+    if temporary.is_none() {
+        temporary = observe_temporary().await;
+    }
     let contract = &context.bundle.manifest.contract;
     let there = old_acknowledgment::still_old(session, there_before, old_file).await;
     let query = AcknowledgmentQuery {

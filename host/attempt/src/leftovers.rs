@@ -27,7 +27,7 @@ pub(super) async fn check(
     if unneeded.is_empty() && needed.is_empty() {
         return Ok(());
     }
-    let session = connect::connect(context).await?;
+    let session = connect::connect(context, record.job_age()).await?;
     let checked = async {
         for one in needed {
             is_in_the_way(context, record, &session, one).await?;

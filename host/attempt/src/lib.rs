@@ -82,7 +82,7 @@ async fn steps(context: &AttemptContext, record: Arc<dyn AttemptRecord>) -> Last
         Ok(built) => built,
         Err(end) => return record.finish(&end).await,
     };
-    let session = match connect::connect(context).await {
+    let session = match connect::connect(context, record.job_age()).await {
         Ok(session) => session,
         Err(end) => return record.finish(&end).await,
     };

@@ -107,6 +107,11 @@ pub trait AttemptRecord: Fence + Journal {
         Box::pin(async { Ok(()) })
     }
 
+    /// For how long the job has existed at least.
+    fn job_age(&self) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
+
     /// Returns when the job's `not_after` passes by this process's clock, if the job has one.
     fn not_after(&self) -> BoxFuture<'_, Option<tokio::time::Instant>> {
         Box::pin(async { None })

@@ -29,6 +29,7 @@ struct State {
     partners: HashMap<String, Arc<()>>,
     destinations: HashMap<Uuid, Arc<()>>,
     full_until: HashMap<Uuid, Instant>,
+    last_taken: HashMap<Uuid, Instant>,
 }
 
 impl FairShare {
@@ -48,7 +49,12 @@ impl FairShare {
         let limits_destinations = all().nth(1).is_some();
         let (state, now) = (self.state(), Instant::now());
         let left = all().map(|(partner, one)| {
+            let own_attempts = state.destinations.get(&one.id).map_or(0, |taken| Arc::strong_count(taken) - 1);
+            // A further claim would be refused. During a long attempt, other jobs are still judged now and then.
+            let uses_all_sessions = one.rules.sessions.is_some_and(|most| own_attempts >= most.get() as usize)
+                && state.last_taken.get(&one.id).is_some_and(|taken| now < *taken + FULL_FOR);
             let by_limit = match state.full_until.get(&one.id) {
+                _ if uses_all_sessions => 0,
                 Some(until) if now < *until => 0,
                 Some(until) if now < *until + ONE_BY_ONE_FOR => 1,
                 Some(_) | None => usize::MAX,
@@ -68,6 +74,7 @@ impl FairShare {
     /// Counts an attempt until the returned value is dropped.
     pub fn take(&self, served: &ServedDestination) -> [Arc<()>; 3] {
         let (mut state, ServedDestination { bundle, destination }) = (self.state(), served);
+        state.last_taken.insert(destination.id, Instant::now());
         [
             Arc::clone(state.tenants.entry(destination.tenant).or_default()),
             Arc::clone(state.partners.entry(bundle.partner.clone()).or_default()),

@@ -10,6 +10,7 @@ mod fence;
 mod health;
 mod host_choice;
 mod lease_keeper;
+mod limited_sessions;
 mod measure;
 mod polls;
 mod probe;

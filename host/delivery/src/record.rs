@@ -92,6 +92,7 @@ pub struct JobRecord {
     pub was_unreachable: AtomicBool,
     /// This is also how long a statement is repeated while the database is unavailable.
     pub lease_length: Duration,
+    pub age_at_claim: Duration,
     pub began: tokio::time::Instant,
     /// The delivery key. It is logged, since a restore of the database loses newer jobs.
     pub key: String,
@@ -195,6 +196,10 @@ impl AttemptRecord for JobRecord {
 
     fn admit(&self, size: Size, members: MemberSizes, overwrites: bool) -> BoxFuture<'_, Result<(), AttemptEnd>> {
         Box::pin(self.admit_export(size, members, overwrites))
+    }
+
+    fn job_age(&self) -> Duration {
+        self.age_at_claim + self.began.elapsed()
     }
 
     fn not_after(&self) -> BoxFuture<'_, Option<tokio::time::Instant>> {

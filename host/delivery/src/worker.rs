@@ -3,6 +3,7 @@
 //! A wake-up is settled, which deletes it, once its job is claimed or no longer queued. It is handed back with a delay
 //! if policy defers the job. If the database fails, it is left alone and comes again.
 
+mod claim;
 mod taken_name;
 
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use waybill_rules::job::model::ClaimedJob;
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::{self, Decision, DestinationRules, PolicyInput};
-use waybill_store::{self as store, Claim, PolicyFacts, Pool, SessionSlot, Write};
+use waybill_store::{self as store, PolicyFacts, Pool, SessionSlot, Write};
 use waybill_telemetry::log::error_chain;
 use waybill_telemetry::trace;
 use waybill_uploads::Uploads;
@@ -33,6 +34,7 @@ use super::fair_share::FairShare;
 use super::health::DestinationHealth;
 use super::host_choice::{self, HostChoice};
 use super::lease_keeper::LeaseKeeper;
+use super::limited_sessions::{IdleSlot, LimitedSessions};
 use super::probe::probe;
 use super::record::{JobRecord, RetrySettings};
 use super::slots::WorkerSlots;
@@ -81,7 +83,8 @@ struct WakeupHandler {
     keeper: LeaseKeeper,
     watcher: StopWatcher,
     health: DestinationHealth,
-    fair_share: FairShare,
+    fair_share: Arc<FairShare>,
+    limited_sessions: LimitedSessions,
     /// The last poll skipped a destination, so the worker polls again when an attempt ends.
     skipped_a_destination: AtomicBool,
     retries: RetrySettings,
@@ -98,7 +101,15 @@ const RETRY_PROBE_AFTER: Duration = Duration::from_secs(15);
 
 impl Worker {
     pub fn new(parts: WorkerParts) -> Self {
+        let (attempts, shutdown) = (TaskTracker::new(), CancellationToken::new());
+        let (sessions, fair_share) = (parts.resources.sessions.clone(), Arc::new(FairShare::new(parts.concurrency)));
         let handler = WakeupHandler {
+            limited_sessions: LimitedSessions::new(
+                sessions,
+                Arc::clone(&fair_share),
+                shutdown.clone(),
+                attempts.clone(),
+            ),
             uploads: parts.uploads,
             name: parts.name.clone(),
             skipped_a_destination: AtomicBool::new(false),
@@ -110,16 +121,11 @@ impl Worker {
             resources: parts.resources,
             keeper: LeaseKeeper::start(renewals(parts.keeper_pool, parts.lease), parts.renew_every),
             lease: parts.lease,
-            fair_share: FairShare::new(parts.concurrency),
+            fair_share,
             retries: parts.retries,
-            shutdown: CancellationToken::new(),
+            shutdown,
         };
-        Self {
-            handler: Arc::new(handler),
-            slots: WorkerSlots::new(parts.concurrency),
-            attempts: TaskTracker::new(),
-            poll: parts.poll,
-        }
+        Self { handler: Arc::new(handler), slots: WorkerSlots::new(parts.concurrency), attempts, poll: parts.poll }
     }
 
     /// Does [`Worker::run`] in a task of its own. Dropping the returned set aborts that task.
@@ -219,7 +225,12 @@ impl WakeupHandler {
                 let span =
                     trace::continued(tracing::info_span!("attempt", job = %job.id), facts.trace_parent.as_deref());
                 let last_write = self.run_attempt(*job, served, &facts).instrument(span).await;
-                self.release_session(facts.destination, slot).await;
+                match slot {
+                    Some(slot) if last_write == Some(LastWrite::Written(Status::Completed)) => {
+                        self.limited_sessions.keep(facts.destination, IdleSlot { slot, since: Instant::now() }).await;
+                    }
+                    slot => self.release_session(facts.destination, slot).await,
+                }
                 let may_wake_others = facts.conditions.order.is_some()
                     || facts.conditions.set.is_some()
                     || facts.conditions.name_wait.is_some()
@@ -234,9 +245,7 @@ impl WakeupHandler {
     /// If the destination limits its sessions, this closes ours and frees its slot, which another host may need next.
     async fn release_session(&self, destination: Uuid, slot: Option<SessionSlot>) {
         if let Some(slot) = slot {
-            self.resources.sessions.close_destination(destination).await;
-            slot.release().await;
-            self.fair_share.mark_free(destination);
+            self.limited_sessions.end(destination, slot).await;
         }
     }
 
@@ -328,6 +337,7 @@ impl WakeupHandler {
     /// Probes an unreachable destination. This comes before the claim, so that a long outage uses up no job's attempts.
     async fn is_reachable_again(&self, served: &ServedDestination, job: Uuid, sessions_limited: bool) -> bool {
         let destination = &served.destination;
+        self.limited_sessions.end_idle(destination.id).await;
         let slot = match SessionSlot::wait(&self.pool, destination.id, Duration::ZERO).await {
             Ok(Some(slot)) => sessions_limited.then_some(slot),
             Ok(None) => return false,
@@ -353,44 +363,6 @@ impl WakeupHandler {
             }
         }
         false
-    }
-
-    /// Claims the job, which is cutoff 1.
-    async fn claim(&self, wakeup: &Wakeup, facts: PolicyFacts, served: ServedDestination) -> WakeupAction {
-        let (attempt, version) = (Uuid::now_v7(), facts.version);
-        // The claim's statement takes the session slot, and may do so even if the claim is refused.
-        let slot =
-            facts.sessions_limited.then(|| SessionSlot::keep(&self.pool, facts.destination, attempt, self.lease));
-        let claim = Claim {
-            job: wakeup.job,
-            version,
-            attempt,
-            worker: self.name.clone(),
-            lease: self.lease,
-            digests: served.destination.digests.clone(),
-        };
-        match store::claim(&self.pool, claim, wakeup.row_id()).await {
-            Ok(Write::Written(claimed)) => {
-                tracing::info!(job = %claimed.id, attempt = %attempt, count = claimed.attempt_count, from = "Queued", to = "Running", "claimed");
-                WakeupAction::Run { job: Box::new(claimed), served, facts: Box::new(facts), slot }
-            }
-            // The job is unchanged and still queued, for a reason that policy did not see. Its wake-up must not be
-            // lost.
-            Ok(Write::Refused(found)) if found.status == Status::Queued && found.version == version => {
-                if !found.history_known {
-                    return defer_held_job(wakeup);
-                }
-                if found.due && found.destination_enabled {
-                    self.fair_share.mark_full(facts.destination);
-                    return WakeupAction::HandBack(Duration::ZERO);
-                }
-                tracing::warn!(job = %wakeup.job, due = found.due, enabled = found.destination_enabled,
-                    "the claim was refused and the job is still queued; trying again later");
-                WakeupAction::HandBack(RETRY_CLAIM_AFTER)
-            }
-            Ok(Write::Refused(_) | Write::Absent) => WakeupAction::Settle,
-            Err(error) => self.leave(wakeup, &error),
-        }
     }
 
     fn leave(&self, wakeup: &Wakeup, error: &store::StoreError) -> WakeupAction {
@@ -430,6 +402,7 @@ impl WakeupHandler {
             is_late: false.into(),
             is_overtaken: false.into(),
             lease_length: self.lease,
+            age_at_claim: (facts.conditions.now - job.created_at).try_into().unwrap_or_default(),
             began,
             key: job.delivery_key.clone(),
             fence_asked: false.into(),

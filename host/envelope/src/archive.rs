@@ -9,9 +9,11 @@ use time::OffsetDateTime;
 use zip::write::SimpleFileOptions;
 use zip::{AesMode, CompressionMethod, DateTime, System, ZipWriter};
 
+use crate::plain_archive;
+
 /// An entry of this size gets 64-bit lengths, which old readers do not know. It is below 4 GiB, because the choice is
 /// made before the entry is compressed, and compression makes random bytes a little longer.
-const ZIP64_FROM_BYTES: u64 = 4000 << 20;
+pub const ZIP64_FROM_BYTES: u64 = 4000 << 20;
 
 /// How an archive is written. It has no `Debug`, so that the password cannot be logged by accident.
 pub struct Archive {
@@ -20,6 +22,7 @@ pub struct Archive {
 
 pub struct ArchiveEntry<R> {
     pub name: String,
+    /// The content's size, or a bound for it.
     pub bytes: u64,
     pub content: R,
 }
@@ -32,10 +35,14 @@ impl Archive {
         date: OffsetDateTime,
         output: &mut dyn Write,
     ) -> io::Result<()> {
+        let (entries, time) = (Vec::from_iter(entries), entry_time(date).unwrap_or_default());
+        if self.password.is_none() && entries.iter().map(|entry| entry.bytes).sum::<u64>() < ZIP64_FROM_BYTES {
+            return plain_archive::write(entries.into_iter().map(|entry| (entry.name, entry.content)), time, output);
+        }
         let options = SimpleFileOptions::default()
             .compression_method(CompressionMethod::Deflated)
             .system(System::Unix)
-            .last_modified_time(entry_time(date).unwrap_or_default());
+            .last_modified_time(time);
         let options = match &self.password {
             Some(password) => options.with_aes_encryption(AesMode::Aes256, password),
             None => options,

@@ -5,11 +5,13 @@
 //! modification detection code. Wrapping streams the file and blocks the thread.
 
 mod archive;
-mod gzip;
+mod deflate;
 mod keys;
 mod message;
 mod opening;
+mod plain_archive;
 mod recipient;
+mod signature_hasher;
 mod signer;
 mod unpacking;
 
@@ -17,7 +19,7 @@ use std::io::{Read, Write};
 
 use time::OffsetDateTime;
 
-pub use crate::archive::{Archive, ArchiveEntry, is_zip};
+pub use crate::archive::{Archive, ArchiveEntry, ZIP64_FROM_BYTES, is_zip};
 pub use crate::keys::KeyError;
 pub use crate::opening::{
     DecryptionKeys, OpenError, Opened, Opener, SenderKeys, UsableKeys, is_openpgp, require_single_message,
@@ -57,7 +59,8 @@ impl Envelope {
     }
 
     pub fn wrap(&self, label: &FileLabel, content: impl Read, output: &mut dyn Write) -> std::io::Result<()> {
-        let mut content: Box<dyn Read> = if self.gzip { Box::new(gzip::Gzip::new(content)) } else { Box::new(content) };
+        let mut content: Box<dyn Read> =
+            if self.gzip { Box::new(deflate::Deflate::gzip(content)) } else { Box::new(content) };
         if self.is_openpgp() {
             message::write(self, label, content, output).map_err(std::io::Error::other)
         } else {

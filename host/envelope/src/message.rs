@@ -9,12 +9,13 @@ use std::io::{self, Cursor, Read, Write};
 use flate2::read::{DeflateEncoder, ZlibEncoder};
 use pgp::armor::BlockType;
 use pgp::crypto::sym::SymmetricKeyAlgorithm;
-use pgp::packet::{PacketTrait as _, SignatureHasher};
+use pgp::packet::PacketTrait as _;
 use pgp::ser::Serialize;
 use pgp::types::Tag;
 use rand08::rngs::OsRng;
 use time::OffsetDateTime;
 
+use crate::signer::PendingSignature;
 use crate::{Compression, Envelope, FileLabel, Signer};
 
 /// A packet's body is written in pieces of two to the power of this many bytes.
@@ -160,14 +161,14 @@ impl<R: Read> Read for Signed<'_, R> {
 struct Hashed<R> {
     content: R,
     /// Taken when the content has ended.
-    hasher: Option<SignatureHasher>,
+    hasher: Option<PendingSignature>,
 }
 
 impl<R: Read> Read for Hashed<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.content.read(buffer)?;
         if let (Some(hasher), Some(bytes)) = (&mut self.hasher, buffer.get(..read)) {
-            hasher.write_all(bytes)?;
+            hasher.add(bytes);
         }
         Ok(read)
     }

@@ -2,14 +2,16 @@
 
 use pgp::composed::{SignedPublicKey, SignedSecretKey};
 use pgp::packet::{
-    OnePassSignature, PacketTrait as _, SignatureConfig, SignatureHasher, SignatureType, SignatureVersionSpecific,
-    Subpacket, SubpacketData,
+    OnePassSignature, PacketTrait as _, Signature, SignatureConfig, SignatureType, SignatureVersionSpecific, Subpacket,
+    SubpacketData,
 };
 use pgp::types::{Fingerprint, KeyDetails as _, SigningKey, Timestamp};
+use pgp_digest::DynDigest;
 use rand08::rngs::OsRng;
 use time::OffsetDateTime;
 
 use crate::keys::{KeyError, Purpose, UsablePart, armored_blocks, read_block, refused, usable_part};
+use crate::signature_hasher::hasher;
 
 pub struct Signer {
     pub fingerprint: String,
@@ -18,6 +20,18 @@ pub struct Signer {
     pub other_keys: Vec<String>,
     key: Box<dyn SigningKey + Send>,
     passphrase: String,
+}
+
+/// A signature whose content is being hashed.
+pub(crate) struct PendingSignature {
+    config: SignatureConfig,
+    hasher: Box<dyn DynDigest + Send>,
+}
+
+impl PendingSignature {
+    pub fn add(&mut self, content: &[u8]) {
+        self.hasher.update(content);
+    }
 }
 
 impl Signer {
@@ -70,17 +84,19 @@ impl Signer {
         Ok(Self { fingerprint, expires: part.expires, other_keys: Vec::new(), key, passphrase })
     }
 
-    /// Returns the packet that announces a signature, and the hasher that the content is to be written to.
-    pub(crate) fn begin(&self) -> pgp::errors::Result<(Vec<u8>, SignatureHasher)> {
+    /// Returns the packet that announces a signature, and the signature that the content is to be added to.
+    pub(crate) fn begin(&self) -> pgp::errors::Result<(Vec<u8>, PendingSignature)> {
         let key: Box<&dyn SigningKey> = Box::new(&*self.key);
         let mut config = SignatureConfig::from_key(OsRng, &key, SignatureType::Binary)?;
         config.hashed_subpackets = vec![
             Subpacket::regular(SubpacketData::IssuerFingerprint(key.fingerprint()))?,
             Subpacket::regular(SubpacketData::SignatureCreationTime(Timestamp::now()))?,
         ];
+        let mut hasher = hasher(config.hash_alg)?;
         let announcement = if let (SignatureVersionSpecific::V6 { salt }, Fingerprint::V6(fingerprint)) =
             (&config.version_specific, key.fingerprint())
         {
+            hasher.update(salt);
             OnePassSignature::v6(config.typ, config.hash_alg, config.pub_alg, salt.clone(), fingerprint)
         } else {
             config.unhashed_subpackets = vec![Subpacket::regular(SubpacketData::IssuerKeyId(key.legacy_key_id()))?];
@@ -88,12 +104,18 @@ impl Signer {
         };
         let mut packet = Vec::new();
         announcement.to_writer_with_header(&mut packet)?;
-        Ok((packet, config.into_hasher()?))
+        Ok((packet, PendingSignature { config, hasher }))
     }
 
-    pub(crate) fn finish(&self, hasher: SignatureHasher) -> pgp::errors::Result<Vec<u8>> {
-        let mut packet = Vec::new();
-        hasher.sign(&*self.key, &self.passphrase.as_str().into())?.to_writer_with_header(&mut packet)?;
+    /// Returns the signature's packet (RFC 9580, 5.2.4).
+    pub(crate) fn finish(&self, signature: PendingSignature) -> pgp::errors::Result<Vec<u8>> {
+        let PendingSignature { config, mut hasher } = signature;
+        let length = config.hash_signature_data(&mut hasher)?;
+        hasher.update(&config.trailer(length)?);
+        let (digest, mut packet) = (hasher.finalize(), Vec::new());
+        let signed = self.key.sign(&self.passphrase.as_str().into(), config.hash_alg, &digest)?;
+        let first_bytes = digest.first_chunk().copied().unwrap_or_default();
+        Signature::from_config(config, first_bytes, signed)?.to_writer_with_header(&mut packet)?;
         Ok(packet)
     }
 }

@@ -43,6 +43,8 @@ pub struct Wanted {
     pub digest: bool,
     /// [`BuiltDelivery::row_tables`].
     pub row_tables: bool,
+    /// [`OutgoingFile::content`], if the file is encrypted.
+    pub clear_text: bool,
 }
 
 /// Builds the job's files from one snapshot.
@@ -65,7 +67,12 @@ pub async fn build_delivery(
     }
     let limit_bytes = bundle.manifest.limits.output_bytes();
     let mut member_sizes = MemberSizes::new();
-    let (files, handed) = if bundle.manifest.members().is_empty() {
+    let is_single = bundle.manifest.members().is_empty();
+    let keeps_content = wanted.clear_text && destination.encrypts();
+    let (files, handed) = if is_single && !keeps_content && bundle.can_build_in_one_pass(&destination) {
+        let (file, handed) = Box::pin(bundle.build_in_one_pass(&destination, job, spool, stop)).await?;
+        (vec![file], handed)
+    } else if is_single {
         let draft = spool.create(limit_bytes).map_err(|error| CallError::host(error.to_string()))?;
         let (built, content, reference) = bundle.build_sealed(&destination, job, draft, stop).await?;
         let rows = (!destination.sends_unchanged()).then_some(built.rows);

@@ -3,24 +3,22 @@
 //! Each call creates a `State`, which decides what the plugin can reach, runs the plugin, and checks the result. Only
 //! `deliver` gets a writer. A stop request ends neither `deliver` nor `observe`.
 
+mod build;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 use wasmtime::component::Resource;
 use wasmtime::{Engine, Store};
-use waybill_envelope::FileLabel;
 use waybill_remote::{Reader, Writer};
 use waybill_rules::job::facts::{FileFacts, Listing, Sha256};
 use waybill_rules::job::model::ClaimedJob;
 use waybill_rules::job::names::{Parts, check_name};
-use waybill_spool::{Draft, SpoolError, SpoolFile};
+use waybill_spool::SpoolFile;
 
 use crate::destination::Destination;
-use crate::destination::job_inputs::FileAsQuery;
-use crate::destination::open_query::OpenQuery;
-use crate::destination::sealing::{Origin, content_bytes, seal, uses_openpgp};
-use crate::row_labels::Reference;
+use crate::destination::sealing::Origin;
 use crate::sandbox::bindings::types;
 use crate::sandbox::call;
 use crate::sandbox::call::{Bounds, run};
@@ -119,61 +117,6 @@ impl Bundle {
         self.destinations.iter().find(|destination| destination.id == id)
     }
 
-    /// Builds the partner's file into the draft. The builder cannot reach the partner's server.
-    pub async fn build(
-        &self,
-        destination: &Destination,
-        job: &ClaimedJob,
-        output: Draft,
-        stop: &CancellationToken,
-    ) -> Result<BuiltFile, CallError> {
-        Ok(self.build_measured(destination, job, output, stop).await?.0)
-    }
-
-    /// Builds the file as it is before the host compresses, signs or encrypts it.
-    pub async fn build_content(
-        &self,
-        destination: &Destination,
-        job: &ClaimedJob,
-        output: Draft,
-    ) -> Result<BuiltFile, CallError> {
-        Ok(self.content(destination, job, output, &CancellationToken::new()).await?.0)
-    }
-
-    /// Builds the file as it is sent. Also returns the bytes of its content, without compression or encryption around it.
-    pub async fn build_measured(
-        &self,
-        destination: &Destination,
-        job: &ClaimedJob,
-        output: Draft,
-        stop: &CancellationToken,
-    ) -> Result<(BuiltFile, u64), CallError> {
-        let (built, content, _) = self.build_sealed(destination, job, output, stop).await?;
-        Ok((built, content_bytes(&content).await?))
-    }
-
-    /// Builds the file as it is sent. Also returns its content, without compression or encryption around it.
-    pub(crate) async fn build_sealed(
-        &self,
-        destination: &Destination,
-        job: &ClaimedJob,
-        output: Draft,
-        stop: &CancellationToken,
-    ) -> Result<(BuiltFile, SpoolFile, Reference), CallError> {
-        self.require_recipients(destination)?;
-        let (built, reference) = self.content(destination, job, output, stop).await?;
-        let content = built.file.clone();
-        let origin =
-            if destination.sends_unchanged() { Origin::Upload } else { origin_of(&self.prepared.declarations) };
-        let mut label = FileLabel { final_name: String::new(), date: job.created_at };
-        let needs_name = uses_openpgp(destination) || destination.zips() || destination.zip_password.is_some();
-        if needs_name && self.prepared.destination.is_some() {
-            label.final_name = self.final_name(destination, job, stop).await?;
-        }
-        let file = seal(destination, built.file, label, origin, self.manifest.limits.output_bytes(), stop).await?;
-        Ok((BuiltFile { file, ..built }, content, reference))
-    }
-
     /// True if the builder or the final name implies that the file must be encrypted.
     pub(crate) fn must_encrypt(&self, destination: &Destination) -> bool {
         let is_named_so =
@@ -208,80 +151,6 @@ impl Bundle {
             reads_all: data.reads_all,
             source_wait,
         })
-    }
-
-    async fn content(
-        &self,
-        destination: &Destination,
-        job: &ClaimedJob,
-        output: Draft,
-        stop: &CancellationToken,
-    ) -> Result<(BuiltFile, Reference), CallError> {
-        if !self.manifest.members().is_empty() {
-            return Err(CallError::host("the bundle has members, so it builds a set and not a single file"));
-        }
-        if let Some(file) = destination.inputs.file.clone().filter(|_| destination.sends_unchanged()) {
-            return Ok((BuiltFile { file, rows: 0, handed: Arc::default() }, Reference::default()));
-        }
-        let Some(world) = self.prepared.builder.clone() else {
-            return Ok((supplied_file(destination, output).await?, Reference::default()));
-        };
-        let snapshot = destination.source.snapshot_with(output.spool());
-        let mut source = snapshot.unwrap_or_else(|| Arc::clone(&destination.source));
-        if let Some(file) = destination.inputs.file.clone() {
-            source = Arc::new(FileAsQuery {
-                name: destination.setting("query").unwrap_or("rows").to_owned(),
-                file,
-                others: source,
-            });
-        }
-        let builder = ChosenBuilder {
-            world,
-            component: &self.manifest.builder,
-            declarations: &self.prepared.declarations,
-            reads_all: self.manifest.reads_all,
-            source_wait: SourceWait::default(),
-        };
-        self.run_builder(builder, destination, job, source, output, stop).await
-    }
-
-    pub(crate) async fn run_builder(
-        &self,
-        builder: ChosenBuilder<'_>,
-        destination: &Destination,
-        job: &ClaimedJob,
-        source: Arc<dyn OpenQuery>,
-        output: Draft,
-        stop: &CancellationToken,
-    ) -> Result<(BuiltFile, Reference), CallError> {
-        let (plugin_job, world) = (plugin_job(destination, job)?, builder.world);
-        let mut state = self.state("build", destination, job).with_building(source, output, builder.reads_all);
-        state.builtin_builder = builder.component.builtin().map(|one| one.name);
-        state.source_wait = builder.source_wait;
-        state.input.clone_from(&destination.inputs.file);
-        let bounds = Bounds { timeout: self.manifest.limits.build(), limit: "build_seconds", stop: Some(stop) };
-        let (mut state, rows) = run(self.store(state), bounds, |mut store| async move {
-            let outcome = async {
-                let file = store.data_mut().lend(crate::sandbox::resources::OutputFile)?;
-                world.build(&mut store, &plugin_job, file).await
-            };
-            let outcome = outcome.await;
-            if matches!(outcome, Ok(Ok(_))) {
-                store.data_mut().end_reading().await;
-            }
-            (store, outcome)
-        })
-        .await?;
-        let of_file = state.output().and_then(|output| output.reference.clone());
-        let mut reference = Reference { of_file, of_rows: Vec::new() };
-        if let Some(labels) = state.take_labels() {
-            reference.of_rows.push(labels.finish().await?);
-        }
-        let Some((draft, handed)) = state.into_built() else {
-            return Err(CallError::host("the built file no longer exists"));
-        };
-        let file = draft.finish().await.map_err(|error| CallError::host(error.to_string()))?;
-        Ok((BuiltFile { file, rows, handed }, reference))
     }
 
     /// The final name for a job, checked against the manifest's pattern.
@@ -440,16 +309,6 @@ pub(crate) fn has_recipients(destination: &Destination) -> Result<(), CallError>
         text: "the setting \"recipients\" is missing".to_owned(),
     };
     destination.setting("recipients").map(drop).ok_or_else(missing)
-}
-
-/// Writes the file that a rehearsal supplies for a bundle without a builder.
-async fn supplied_file(destination: &Destination, mut output: Draft) -> Result<BuiltFile, CallError> {
-    let failed = |error: SpoolError| CallError::host(error.to_string());
-    let Some(ready) = &destination.ready_file else {
-        return Err(CallError::host("the bundle has only a destination"));
-    };
-    output.write(ready).await.map_err(failed)?;
-    Ok(BuiltFile { file: output.finish().await.map_err(failed)?, rows: 0, handed: Arc::default() })
 }
 
 pub(crate) fn plugin_job(destination: &Destination, job: &ClaimedJob) -> Result<types::Job, CallError> {

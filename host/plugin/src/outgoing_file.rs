@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use waybill_spool::SpoolFile;
+use waybill_spool::{ScratchFile, SpoolFile};
 
 use crate::destination::Destination;
-use crate::destination::sealing::content_bytes;
+use crate::destination::sealing::{START_BYTES, content_bytes};
 use crate::row_labels::{Reference, RowLabels};
 use crate::sandbox::call_error::CallError;
 
@@ -22,8 +22,8 @@ pub struct OutgoingFile {
     pub piece: Option<Piece>,
     /// The bytes that leave.
     pub file: SpoolFile,
-    /// The content before the host compressed, signed or encrypted it. A set holds many files at once, so there this is
-    /// the same as `file` unless somebody is going to read it.
+    /// The content before the host compressed, signed or encrypted it. This may be the same as `file` unless somebody
+    /// is going to read it.
     pub content: SpoolFile,
     /// The size of the content, in which an empty gzip file counts as 0.
     pub content_bytes: u64,
@@ -68,17 +68,28 @@ impl OutgoingFile {
         content: SpoolFile,
         rows: Option<u64>,
     ) -> Result<Self, CallError> {
+        let described = Self::without_content(destination, file, content.as_scratch(), rows).await?;
+        Ok(Self { content, ..described })
+    }
+
+    /// Like [`Self::new`], for a file whose content nobody is going to read.
+    pub(crate) async fn without_content(
+        destination: &Destination,
+        file: SpoolFile,
+        content: &ScratchFile,
+        rows: Option<u64>,
+    ) -> Result<Self, CallError> {
         // A builder may encrypt by itself, and a finished file may come encrypted.
-        let start = content.read_at(0, 32).await.map_err(|error| CallError::host(error.to_string()))?;
+        let start = content.read_at(0, START_BYTES).await.map_err(|error| CallError::host(error.to_string()))?;
         Ok(Self {
             name: None,
             member: None,
             part: None,
             piece: None,
-            content_bytes: content_bytes(&content).await?,
+            content_bytes: content_bytes(content).await?,
             is_encrypted: destination.encrypts() || waybill_envelope::is_encrypted(&start),
+            content: file.clone(),
             file,
-            content,
             rows,
             rows_read: None,
             reference: Reference::default(),

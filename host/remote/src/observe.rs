@@ -22,15 +22,30 @@ impl Session {
     /// The first half of [`Self::observe`]. If the flag is true, the file was read, and [`Self::observe_after_read`]
     /// must follow.
     pub async fn observe_and_read(&self, name: &str, read_back_up_to: u64) -> (Listing, bool) {
-        let first =
-            Listing { at: name.to_owned(), found: self.stat_or_unknown(name).await, sha256: None, hashed_by: None };
+        self.read_if_small(self.listing(name).await, read_back_up_to).await
+    }
+
+    /// Like [`Self::observe_and_read`], for a file that the server has just shown. Unless it is read, it is observed anew.
+    pub async fn read_shown_file(&self, shown: Entry, read_back_up_to: u64) -> (Listing, bool) {
+        let first = Listing { at: shown.name.clone(), found: Found::Present(shown), sha256: None, hashed_by: None };
+        match self.read_if_small(first, read_back_up_to).await {
+            (unread, false) => (self.listing(&unread.at).await, false),
+            read => read,
+        }
+    }
+
+    async fn listing(&self, name: &str) -> Listing {
+        Listing { at: name.to_owned(), found: self.stat_or_unknown(name).await, sha256: None, hashed_by: None }
+    }
+
+    async fn read_if_small(&self, first: Listing, read_back_up_to: u64) -> (Listing, bool) {
         let Found::Present(Entry { kind, bytes: Some(bytes), .. }) = &first.found else { return (first, false) };
         // A recorded session expects the requests that it has recorded, which include the read of an empty file.
         let is_off = read_back_up_to == 0 && !self.capabilities().is_recorded;
         if is_off || *bytes > read_back_up_to || !matches!(kind.as_str(), "file" | "unknown") {
             return (first, false);
         }
-        let sha256 = match self.read_digest(name, *bytes).await {
+        let sha256 = match self.read_digest(&first.at, *bytes).await {
             Ok((sha256, read)) if read == *bytes => Some(sha256),
             Ok((_, read)) => {
                 debug!(

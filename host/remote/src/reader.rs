@@ -9,6 +9,7 @@ use waybill_rules::job::facts::{Entry, Found};
 
 use crate::error::RemoteError;
 use crate::gate::quoted;
+use crate::linked_file::LinkedFile;
 use crate::names::Names;
 use crate::session::Session;
 use crate::transport::api::{ApiReply, ApiRequest, Call};
@@ -27,6 +28,8 @@ pub struct Reader {
     request_failed: Arc<AtomicBool>,
     /// The host has just observed that the final name is free.
     final_name_known_free: Arc<AtomicBool>,
+    linked: LinkedFile,
+    was_told_of_link: Arc<AtomicBool>,
     /// The plugin has read the delivered file, which some servers count as its download.
     read_final_name: Arc<AtomicBool>,
     unreadable: Arc<[String]>,
@@ -41,6 +44,8 @@ impl Reader {
             stop,
             request_failed: Arc::default(),
             final_name_known_free: Arc::default(),
+            linked: LinkedFile::default(),
+            was_told_of_link: Arc::default(),
             read_final_name: Arc::default(),
             unreadable: Arc::default(),
         }
@@ -59,6 +64,12 @@ impl Reader {
         // A recorded session expects the requests that it has recorded.
         let is_recorded = self.session.capabilities().is_recorded;
         Self { final_name_known_free: Arc::new((*found == Found::Absent && !is_recorded).into()), ..self }
+    }
+
+    /// Lets the plugin's first `stat` of the final name be answered with what the writer has just seen there.
+    #[must_use]
+    pub fn beside_writer(self, linked: LinkedFile) -> Self {
+        Self { linked, ..self }
     }
 
     /// For the host: true if the plugin may have read the file under the final name through this reader.
@@ -83,6 +94,11 @@ impl Reader {
         self.require_declared(name)?;
         if self.final_name_known_free.swap(false, Ordering::Relaxed) && name == self.names.final_name {
             return Ok(Found::Absent);
+        }
+        if let Some(entry) = self.linked.entry().filter(|entry| entry.name == name)
+            && !self.was_told_of_link.swap(true, Ordering::Relaxed)
+        {
+            return Ok(Found::Present(entry));
         }
         match self.unless_stopped(self.session.stat(name)).await {
             Err(refusal) if refusal.is_refusal() => Ok(Found::Unknown { why: refusal.to_string() }),
@@ -171,6 +187,7 @@ impl Reader {
     }
 
     async fn unless_stopped<T>(&self, request: impl Future<Output = Result<T, RemoteError>>) -> Result<T, RemoteError> {
+        self.linked.forget();
         // Set first, so that it stays set if the caller drops this call.
         self.request_failed.store(true, Ordering::Relaxed);
         let result = tokio::select! {

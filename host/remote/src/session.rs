@@ -34,6 +34,8 @@ pub struct Session {
     fields: Arc<ReplyFields>,
     /// When it was last given back to a [`crate::SessionCache`].
     pub(crate) given_back: Option<Instant>,
+    /// When it last replied to a ping.
+    pub(crate) pinged: Option<Instant>,
 }
 
 impl Session {
@@ -49,6 +51,7 @@ impl Session {
             key: None,
             fields: Arc::default(),
             given_back: None,
+            pinged: None,
         })
     }
 
@@ -59,7 +62,7 @@ impl Session {
 
     /// A session that stands in for one of any account, and never gets old.
     pub(crate) fn stand_in(transport: Arc<dyn Transport>) -> Self {
-        Self { transport, opened: None, key: None, fields: Arc::default(), given_back: None }
+        Self { transport, opened: None, key: None, fields: Arc::default(), given_back: None, pinged: None }
     }
 
     /// Says which delivery the following observations are about. An API is asked by the key.
@@ -177,6 +180,17 @@ impl Session {
     /// further block is sent.
     pub async fn upload(&self, name: &str, file: &SpoolFile, lost: &CancellationToken) -> Result<(), CreateError> {
         self.upload_as(name, file, lost, UploadVisibility::AtOnce).await
+    }
+
+    /// Uploads like [`Self::upload`]. It also returns the closed file, if the server has shown it in the same round trip.
+    pub(crate) async fn upload_and_stat(
+        &self,
+        name: &str,
+        file: &SpoolFile,
+        lost: &CancellationToken,
+    ) -> Result<Option<Entry>, CreateError> {
+        let content = Content::Built { file: file.clone(), lost: lost.clone() };
+        self.transport.create_and_stat(name, NewFile { content, visibility: UploadVisibility::AtOnce }).await
     }
 
     /// Uploads like [`Self::upload`]. `visibility` says whether the upload may be ended after a failure or a deadline.

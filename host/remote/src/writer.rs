@@ -6,6 +6,7 @@
 //! never replaced, so nothing is sent again over another one.
 
 mod api;
+mod confirm;
 mod effects;
 mod fields;
 
@@ -20,13 +21,14 @@ use tokio_util::task::TaskTracker;
 use tracing::{Instrument, info, warn};
 use waybill_rules::api::ReplyFields;
 use waybill_rules::job::evidence::{Answer, AuxiliaryPut, PublishForm, Receipt};
-use waybill_rules::job::facts::{Entry, Found, Listing};
+use waybill_rules::job::facts::{Entry, Found};
 use waybill_spool::SpoolFile;
 
 use self::effects::{create_failure, recorded_reply, unfinished, wrong_size};
 use crate::error::RemoteError;
 use crate::gate::{Gate, GateCall, GateStep, Grant, PublishPermit};
 use crate::journal::{Fence, Journal};
+use crate::linked_file::LinkedFile;
 use crate::names::Names;
 use crate::session::Session;
 use crate::transport::api::ApiTrouble;
@@ -95,6 +97,7 @@ struct Inner {
     trouble: OnceLock<ApiTrouble>,
     is_new_content: AtomicBool,
     fields: Mutex<ReplyFields>,
+    linked: LinkedFile,
     tasks: TaskTracker,
 }
 
@@ -114,6 +117,7 @@ impl Writer {
                 trouble: OnceLock::new(),
                 is_new_content: false.into(),
                 fields: Mutex::default(),
+                linked: LinkedFile::default(),
                 tasks,
             }),
         }
@@ -170,6 +174,8 @@ impl Writer {
             });
         }
         let grant = self.inner.gate().ask(GateCall::Put(name))?;
+        // The partner may act on an auxiliary file at once.
+        self.inner.linked.forget();
         let name = name.to_owned();
         self.run(|inner| async move {
             inner.commit_fence(grant).await?;
@@ -206,6 +212,11 @@ impl Writer {
     /// For the host: the temporary file that may remain, if its publish cannot take effect any more.
     pub fn leftover(&self) -> Option<String> {
         self.inner.gate().may_remove_temporary().ok().map(ToOwned::to_owned)
+    }
+
+    /// For the host: what the server has shown together with its reply to the link.
+    pub fn linked_file(&self) -> LinkedFile {
+        self.inner.linked.clone()
     }
 
     /// For the host: how the upload under the temporary name ended, or `None` if it has not begun or not ended.
@@ -266,16 +277,18 @@ impl Inner {
             self.check_size(bytes)?;
             return Ok(SentFile { temporary: None, bytes, read_back: false });
         };
-        let uploaded = self.parts.session.upload(&temporary, &self.parts.file, &self.parts.lost).await;
-        *made = uploaded.as_ref().map_or_else(|failed| failed.may_exist, |()| true);
+        let uploaded = self.parts.session.upload_and_stat(&temporary, &self.parts.file, &self.parts.lost).await;
+        *made = uploaded.as_ref().map_or_else(|failed| failed.may_exist, |_| true);
         let uploaded = uploaded.map_err(|failed| failed.error);
-        self.upload.get_or_init(|| uploaded.clone());
-        uploaded?;
+        self.upload.get_or_init(|| uploaded.clone().map(drop));
+        let mut shown = uploaded?;
         if !self.parts.times.wait.is_zero() {
+            shown = None;
             self.parts.lost.run_until_cancelled(tokio::time::sleep(self.parts.times.wait)).await;
         }
         self.require_job_owned()?;
-        let read_back = self.confirm_size(&temporary, bytes).await?;
+        let read_back =
+            shown.is_some_and(|shown| shown.bytes == Some(bytes)) || self.confirm_size(&temporary, bytes).await?;
         if !read_back && !self.parts.session.capabilities().reliable_create {
             let text = "it does not show the size of our upload, and might have confirmed half of it".to_owned();
             return Err(RemoteError::Refused { code: None, text });
@@ -292,8 +305,11 @@ impl Inner {
         let form = self.parts.permit.form;
         let (names, session) = (&self.parts.names, &self.parts.session);
         let temporary = names.temporary.as_deref().unwrap_or_default();
+        let mut linked = None;
         let requested = match form {
-            PublishForm::Link => session.hardlink(temporary, &names.final_name).await,
+            PublishForm::Link => {
+                session.transport.hardlink_and_stat(temporary, &names.final_name).await.map(|shown| linked = shown)
+            }
             PublishForm::LookThenRename => self.if_final_name_free(session.rename(temporary, &names.final_name)).await,
             PublishForm::LookThenCreate => self.if_final_name_free(self.create_final()).await,
             PublishForm::Rename | PublishForm::LocalRename | PublishForm::RenameOver => {
@@ -311,7 +327,7 @@ impl Inner {
         // Some servers confirm a link without creating it. The reply is recorded, but nothing follows until the final
         // name has been observed.
         let requested = match (form, requested) {
-            (PublishForm::Link, Ok(())) => self.confirm_link().await,
+            (PublishForm::Link, Ok(())) => self.confirm_link(linked).await,
             (_, requested) => requested,
         };
         if form == PublishForm::Link
@@ -367,27 +383,6 @@ impl Inner {
         }
     }
 
-    /// Verifies that a link made the final name, with the size that was sent.
-    async fn confirm_link(&self) -> Result<(), RemoteError> {
-        let name = &self.parts.names.final_name;
-        let why = match self.parts.session.stat(name).await {
-            Ok(Found::Present(Entry { bytes: Some(bytes), .. })) if bytes != self.parts.file.bytes() => {
-                format!("the server linked the final name, but shows it with {bytes} bytes")
-            }
-            Ok(found @ Found::Present(_)) => {
-                let listing = Listing { at: name.clone(), found, sha256: None, hashed_by: None };
-                self.parts.journal.saw(Receipt { look: Some(listing), ..Receipt::default() }).await;
-                return Ok(());
-            }
-            Ok(Found::Absent) => "the server confirmed the link, but shows no file under the final name".to_owned(),
-            Ok(Found::NotVisible { why } | Found::Unknown { why }) => {
-                format!("the server confirmed the link, but the final name could not be checked: {why}")
-            }
-            Err(error) => format!("the server confirmed the link, but checking the final name failed: {error}"),
-        };
-        Err(RemoteError::Unknown { why })
-    }
-
     async fn put(&self, name: &str, content: Vec<u8>) -> Result<(), RemoteError> {
         let bytes = content.len() as u64;
         let trigger = self.parts.names.auxiliary.iter().any(|declared| declared.name == name && declared.trigger);
@@ -424,25 +419,6 @@ impl Inner {
                 Ok(Found::Absent) | Err(_) => false,
             },
             Err(_) => false,
-        }
-    }
-
-    /// Returns true if the server shows the expected size, and false if the contract says that it hides our files and
-    /// it shows none.
-    async fn confirm_size(&self, name: &str, bytes: u64) -> Result<bool, RemoteError> {
-        let unseen = |why: String| {
-            if self.parts.listing_hidden { Ok(false) } else { Err(RemoteError::Refused { code: None, text: why }) }
-        };
-        match self.parts.session.stat(name).await? {
-            Found::Present(Entry { bytes: Some(shown), .. }) if shown == bytes => Ok(true),
-            Found::Present(Entry { bytes: Some(shown), .. }) => Err(wrong_size(shown, bytes)),
-            Found::Present(Entry { bytes: None, .. }) => {
-                unseen("the server does not report the stored size".to_owned())
-            }
-            Found::Absent => unseen("after the close the server shows no file".to_owned()),
-            Found::NotVisible { why } | Found::Unknown { why } => {
-                unseen(format!("the size cannot be read back: {why}"))
-            }
         }
     }
 

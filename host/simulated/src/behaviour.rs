@@ -52,7 +52,8 @@ pub struct Behaviour {
     pub posix_rename: bool,
     pub fsync: bool,
     pub limits: bool,
-    /// Further extensions to advertise, each with its version.
+    /// Further extensions to advertise, each with its version. With `lsetstat@openssh.com`, the server also has the banner
+    /// of OpenSSH, so that a host sends it several requests at once.
     pub extensions: BTreeMap<String, String>,
     pub listing: Listing,
     /// Matches the names that the partner removes as soon as they are complete.

@@ -79,6 +79,7 @@ impl SftpServer {
 
     /// Starts a server whose replies are rewritten by `wire`.
     pub async fn start_with(behaviour: Behaviour, wire: Wire) -> Result<Self, SimulatedError> {
+        let banner = behaviour.extensions.contains_key("lsetstat@openssh.com").then_some("SSH-2.0-OpenSSH_9.2");
         let shared = Shared {
             behaviour: Arc::new(Mutex::new(behaviour)),
             files: Arc::default(),
@@ -87,7 +88,7 @@ impl SftpServer {
             appeared: Arc::default(),
             answers: Arc::new(watch::Sender::new(0)),
         };
-        let ssh = SshServer::start({
+        let ssh = SshServer::start_as(banner, {
             let shared = shared.clone();
             move |Opened { stream, line }| {
                 let handler = handler::Handler::new(shared.clone(), line);

@@ -72,6 +72,13 @@ impl SshServer {
     where
         Serve: Fn(Opened) + Clone + Send + Sync + 'static,
     {
+        Self::start_as(None, serve).await
+    }
+
+    pub(crate) async fn start_as<Serve>(banner: Option<&'static str>, serve: Serve) -> Result<Self, SimulatedError>
+    where
+        Serve: Fn(Opened) + Clone + Send + Sync + 'static,
+    {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let port = listener.local_addr()?.port();
         let key = PrivateKey::random(&mut rand::rng(), Algorithm::Ed25519)
@@ -85,6 +92,9 @@ impl SshServer {
             nodelay: true,
             ..server::Config::default()
         };
+        if let Some(banner) = banner {
+            config.server_id = russh::SshId::Standard(banner.into());
+        }
         config.preferred.cipher = Cow::Owned(vec![cipher::AES_256_GCM, cipher::AES_128_GCM, cipher::CHACHA20_POLY1305]);
         let ended = CancellationToken::new();
         tokio::spawn(ended.clone().run_until_cancelled_owned(accept(listener, Arc::new(config), serve, ended.clone())));

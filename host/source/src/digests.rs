@@ -3,7 +3,7 @@
 //! They are stored, so their form never changes. A value counts as the text that plugins get, without its type. So a
 //! person can type a key, and a column can change from `integer` to `bigint` or `text`.
 
-use hmac::{Hmac, KeyInit as _, Mac as _};
+use ring::hmac;
 use uuid::Uuid;
 
 use crate::batch::Case;
@@ -15,27 +15,25 @@ const NULL: u8 = 0xfe;
 
 /// The secret of one record of rows.
 #[derive(Clone)]
-pub struct RowSecret(Hmac<sha2::Sha256>);
+pub struct RowSecret(hmac::Key);
 
 impl RowSecret {
     pub fn new(secret: &[u8; 32]) -> Self {
-        let mut block = [0; 64];
-        block[..32].copy_from_slice(secret);
-        Self(Hmac::new(&block.into()))
+        Self(hmac::Key::new(hmac::HMAC_SHA256, secret))
     }
 
     /// The digest of the key with these values, in the order of `row_key`.
     pub fn key<'a>(&self, values: impl IntoIterator<Item = &'a str>) -> Uuid {
-        let mut mac = self.0.clone();
+        let mut mac = hmac::Context::with_key(&self.0);
         for value in values {
             mac.update(value.as_bytes());
             mac.update(&[END]);
         }
-        Uuid::from_bytes(first(&mac.finalize().into_bytes()))
+        Uuid::from_bytes(first(mac.sign().as_ref()))
     }
 
     fn values(&self, row: &[u8]) -> i64 {
-        i64::from_be_bytes(first(&self.0.clone().chain_update(row).finalize().into_bytes()))
+        i64::from_be_bytes(first(hmac::sign(&self.0, row).as_ref()))
     }
 }
 

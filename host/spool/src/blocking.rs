@@ -4,29 +4,40 @@ use std::io::{self, BufReader, Read, Write};
 
 use tokio::runtime::Handle;
 
-use crate::{Draft, SpoolError, SpoolFile};
+use crate::{Draft, ScratchFile, Spool, SpoolError, SpoolFile};
 
 impl SpoolFile {
     /// Reads the file from its beginning, independently of other readers.
     pub fn reader(&self) -> impl Read + Send + use<> {
-        BufReader::with_capacity(64 << 10, Reader { file: self.clone(), offset: 0 })
+        BufReader::with_capacity(64 << 10, Reader { file: self.stored.clone(), offset: 0 })
     }
 
-    /// Creates a new file in the same spool from what `fill` writes. Another thread hashes and stores it meanwhile.
+    /// Calls [`Spool::fill`] of this file's spool.
     pub fn derive(
         &self,
         limit_bytes: u64,
         fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> Result<SpoolFile, SpoolError> {
-        let mut writer = Writer { draft: self.spool.create(limit_bytes)?, runtime: Handle::current(), failure: None };
-        let filled = fill(&mut writer).map_err(|error| self.spool.error("converting", error));
+        self.stored.spool.fill(limit_bytes, fill)
+    }
+}
+
+impl Spool {
+    /// Creates a new file from what `fill` writes. Another thread hashes and stores it meanwhile.
+    pub fn fill(
+        &self,
+        limit_bytes: u64,
+        fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> Result<SpoolFile, SpoolError> {
+        let mut writer = Writer { draft: self.create(limit_bytes)?, runtime: Handle::current(), failure: None };
+        let filled = fill(&mut writer).map_err(|error| self.error("converting", error));
         writer.failure.map_or(filled, Err)?;
         writer.runtime.block_on(writer.draft.finish())
     }
 }
 
 struct Reader {
-    file: SpoolFile,
+    file: ScratchFile,
     offset: u64,
 }
 

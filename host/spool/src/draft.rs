@@ -6,13 +6,13 @@
 use std::fs::File;
 use std::io::Write as _;
 use std::sync::Arc;
+use std::sync::mpsc::Sender;
 
-use sha2::Digest as _;
 use tokio::task::JoinHandle;
-use waybill_rules::job::facts::Sha256;
 
 use super::file::Content;
-use super::{Spool, SpoolError, SpoolFile};
+use super::follower::Progress;
+use super::{FileHasher, ScratchFile, Spool, SpoolError, SpoolFile};
 
 /// How many bytes are buffered before they are written to the disk.
 const BLOCK_BYTES: usize = 128 * 1024;
@@ -35,20 +35,40 @@ enum State {
 /// The blocks before the one that is being filled.
 #[derive(Default)]
 struct Stored {
-    file: Option<File>,
-    hash: sha2::Sha256,
+    file: Option<Arc<File>>,
+    bytes: u64,
+    hasher: Option<FileHasher>,
+    follower: Option<Sender<Progress>>,
     /// The previous block's buffer, for reuse.
     spare: Vec<u8>,
 }
 
 impl Stored {
     fn append(mut self: Box<Self>, spool: &Spool, mut block: Vec<u8>) -> Result<Box<Self>, SpoolError> {
-        let mut file = self.file.map_or_else(|| spool.unnamed(), Ok)?;
-        self.hash.update(&block);
-        file.write_all(&block).map_err(|error| spool.error("writing", error))?;
+        let file = self.file.take().map_or_else(|| spool.unnamed().map(Arc::new), Ok)?;
+        self.hash(&block);
+        file.as_ref().write_all(&block).map_err(|error| spool.error("writing", error))?;
+        self.bytes += block.len() as u64;
+        self.tell_follower(&ScratchFile::new(spool.clone(), Content::Disk(Arc::clone(&file)), self.bytes), false);
         block.clear();
         (self.file, self.spare) = (Some(file), block);
         Ok(self)
+    }
+
+    fn hash(&mut self, block: &[u8]) {
+        if let Some(hasher) = &mut self.hasher {
+            hasher.update(block);
+        }
+    }
+
+    /// A follower that has failed is forgotten. It reports that itself.
+    fn tell_follower(&mut self, file: &ScratchFile, is_whole: bool) {
+        self.follower.take_if(|follower| follower.send(Progress { file: file.clone(), is_whole }).is_err());
+    }
+
+    fn end(mut self, file: ScratchFile) -> (ScratchFile, Option<FileHasher>) {
+        self.tell_follower(&file, true);
+        (file, self.hasher)
     }
 }
 
@@ -60,7 +80,15 @@ impl std::fmt::Debug for Draft {
 
 impl Draft {
     pub(super) fn new(spool: Spool, limit_bytes: u64) -> Self {
-        Self { spool, block: Vec::new(), state: State::Idle(Box::default()), bytes: 0, limit_bytes }
+        Self::of(spool, limit_bytes, Stored { hasher: Some(FileHasher::default()), ..Stored::default() })
+    }
+
+    pub(super) fn scratch(spool: Spool, limit_bytes: u64, follower: Option<Sender<Progress>>) -> Self {
+        Self::of(spool, limit_bytes, Stored { follower, ..Stored::default() })
+    }
+
+    fn of(spool: Spool, limit_bytes: u64, stored: Stored) -> Self {
+        Self { spool, block: Vec::new(), state: State::Idle(Box::new(stored)), bytes: 0, limit_bytes }
     }
 
     pub fn spool(&self) -> &Spool {
@@ -81,19 +109,31 @@ impl Draft {
     }
 
     /// Completes the file. Its size is read back from the file system, to detect a short write.
-    pub async fn finish(mut self) -> Result<SpoolFile, SpoolError> {
-        let stored = self.take_stored("finishing").await?;
+    pub async fn finish(self) -> Result<SpoolFile, SpoolError> {
+        match self.end().await? {
+            (file, Some(hasher)) => Ok(SpoolFile::new(file, hasher.finish())),
+            (file, None) => Err(file.spool.error("finishing", std::io::Error::other("a scratch file has no digest"))),
+        }
+    }
+
+    /// Like [`Self::finish`], for a file that needs no digest.
+    pub async fn finish_scratch(self) -> Result<ScratchFile, SpoolError> {
+        Ok(self.end().await?.0)
+    }
+
+    async fn end(mut self) -> Result<(ScratchFile, Option<FileHasher>), SpoolError> {
+        let mut stored = self.take_stored("finishing").await?;
         let Self { spool, block, bytes, .. } = self;
         if stored.file.is_none() {
-            let sha256 = Sha256(sha2::Sha256::digest(&block).into());
-            return Ok(SpoolFile::new(spool, Content::Memory(block.into()), bytes, sha256));
+            stored.hash(&block);
+            return Ok(stored.end(ScratchFile::new(spool, Content::Memory(block.into()), bytes)));
         }
         let own = spool.clone();
         let ending = tokio::task::spawn_blocking(move || {
-            let Stored { file, hash, .. } = *stored.append(&own, block)?;
-            let whole = file.ok_or_else(|| std::io::ErrorKind::NotFound.into()).and_then(|file| whole(file, bytes));
-            let file = whole.map_err(|error| own.error("finishing", error))?;
-            Ok(SpoolFile::new(own, Content::Disk(Arc::new(file)), bytes, Sha256(hash.finalize().into())))
+            let mut stored = stored.append(&own, block)?;
+            let file = stored.file.take().ok_or_else(|| std::io::ErrorKind::NotFound.into());
+            let file = file.and_then(|file| whole(file, bytes)).map_err(|error| own.error("finishing", error))?;
+            Ok(stored.end(ScratchFile::new(own, Content::Disk(file), bytes)))
         });
         ending.await.map_err(|join| spool.error("finishing", std::io::Error::other(join)))?
     }
@@ -142,7 +182,7 @@ impl Draft {
     }
 }
 
-fn whole(file: File, bytes: u64) -> std::io::Result<File> {
+fn whole(file: Arc<File>, bytes: u64) -> std::io::Result<Arc<File>> {
     match file.metadata()?.len() {
         length if length == bytes => Ok(file),
         length => Err(std::io::Error::other(format!("{bytes} bytes were written, but the file has {length}"))),
@@ -153,10 +193,12 @@ fn whole(file: File, bytes: u64) -> std::io::Result<File> {
 mod tests {
     use std::io::Read as _;
 
+    use sha2::Digest as _;
+
     use super::*;
 
     fn on_a_full_disk(directory: &tempfile::TempDir) -> Draft {
-        let file = Some(File::options().write(true).open("/dev/full").unwrap());
+        let file = Some(Arc::new(File::options().write(true).open("/dev/full").unwrap()));
         let state = State::Idle(Box::new(Stored { file, ..Stored::default() }));
         Draft { state, ..Draft::new(Spool::open(directory.path()).unwrap(), u64::MAX) }
     }

@@ -13,12 +13,18 @@ use super::{Spool, SpoolError};
 /// A finished file. Clones share it; its space is freed with the last one.
 #[derive(Debug, Clone)]
 pub struct SpoolFile {
+    pub(crate) stored: ScratchFile,
+    sha256: Sha256,
+}
+
+/// A finished file without a digest.
+#[derive(Debug, Clone)]
+pub struct ScratchFile {
     pub(crate) spool: Spool,
     content: Content,
     /// Where it begins in a file on disk that it shares with others.
     start: u64,
     bytes: u64,
-    sha256: Sha256,
 }
 
 /// Where a file lies within another.
@@ -43,29 +49,53 @@ impl std::fmt::Debug for Content {
 }
 
 impl SpoolFile {
-    pub(super) fn new(spool: Spool, content: Content, bytes: u64, sha256: Sha256) -> Self {
-        Self { spool, content, start: 0, bytes, sha256 }
+    pub(super) const fn new(stored: ScratchFile, sha256: Sha256) -> Self {
+        Self { stored, sha256 }
     }
 
     /// A file that was packed into this one. It shares this one's space.
     #[must_use]
     pub fn unpack(&self, Packed { start, bytes, sha256 }: Packed) -> Self {
-        let content = match &self.content {
+        let content = match &self.stored.content {
             Content::Memory(all) => {
                 let index = |offset| usize::try_from(offset).unwrap_or(all.len());
                 Content::Memory(all.slice(index(start)..index(start + bytes)))
             }
             disk @ Content::Disk(_) => disk.clone(),
         };
-        Self { spool: self.spool.clone(), content, start: self.start + start, bytes, sha256 }
+        let (spool, start) = (self.stored.spool.clone(), self.stored.start + start);
+        Self { stored: ScratchFile { spool, content, start, bytes }, sha256 }
     }
 
     pub fn bytes(&self) -> u64 {
-        self.bytes
+        self.stored.bytes
     }
 
     pub fn sha256(&self) -> Sha256 {
         self.sha256
+    }
+
+    pub const fn as_scratch(&self) -> &ScratchFile {
+        &self.stored
+    }
+
+    /// At most `length` bytes from `offset`; fewer only at the end.
+    pub async fn read_at(&self, offset: u64, length: usize) -> Result<Bytes, SpoolError> {
+        self.stored.read_at(offset, length).await
+    }
+}
+
+impl ScratchFile {
+    pub(super) const fn new(spool: Spool, content: Content, bytes: u64) -> Self {
+        Self { spool, content, start: 0, bytes }
+    }
+
+    pub const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub const fn spool(&self) -> &Spool {
+        &self.spool
     }
 
     /// At most `length` bytes from `offset`; fewer only at the end.

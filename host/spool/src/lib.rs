@@ -7,12 +7,16 @@
 mod blocking;
 mod draft;
 mod file;
+mod follower;
+mod hash;
 mod pack;
 
 use std::path::{Path, PathBuf};
 
 pub use draft::Draft;
-pub use file::{Packed, SpoolFile};
+pub use file::{Packed, ScratchFile, SpoolFile};
+pub use follower::Follower;
+pub use hash::FileHasher;
 use rustix::fs::{Mode, OFlags};
 
 /// The directory on whose file system built files are stored.
@@ -52,6 +56,17 @@ impl Spool {
     /// A new, empty file that takes at most `limit_bytes`.
     pub fn create(&self, limit_bytes: u64) -> Result<Draft, SpoolError> {
         Ok(Draft::new(self.clone(), limit_bytes))
+    }
+
+    /// A new, empty file that is never sent as it is, and so is not hashed. It ends with [`Draft::finish_scratch`].
+    pub fn create_scratch(&self, limit_bytes: u64) -> Draft {
+        Draft::scratch(self.clone(), limit_bytes, None)
+    }
+
+    /// Like [`Self::create_scratch`], with a reader that follows the writer.
+    pub fn create_followed(&self, limit_bytes: u64) -> (Draft, Follower) {
+        let (sender, receiver) = std::sync::mpsc::channel();
+        (Draft::scratch(self.clone(), limit_bytes, Some(sender)), Follower::new(receiver))
     }
 
     fn unnamed(&self) -> Result<std::fs::File, SpoolError> {

@@ -12,12 +12,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
-use sha2::Digest as _;
 use uuid::Uuid;
 use waybill_remote::{Account, ConnectError, RemoteError, Session, SessionLimits};
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::policy::Upload;
-use waybill_spool::{Spool, SpoolError, SpoolFile};
+use waybill_spool::{FileHasher, Spool, SpoolError, SpoolFile};
 use waybill_store::{Pool, StoreError, uploads};
 
 use crate::compression::{compress, decompress};
@@ -82,7 +81,7 @@ impl Uploads {
         }
         let bucket = self.session(self.bucket.is_some()).await?;
         uploads::begin(pool, id, bucket.is_some()).await?;
-        let (mut hash, mut bytes, mut number, mut rest) = (sha2::Sha256::new(), 0, 0, Bytes::new());
+        let (mut hash, mut bytes, mut number, mut rest) = (FileHasher::default(), 0, 0, Bytes::new());
         let last_chunk = loop {
             let chunk = Bytes::from(next_chunk(&mut content, &mut rest).await?);
             bytes += chunk.len() as u64;
@@ -104,7 +103,7 @@ impl Uploads {
             in_bucket: bucket.is_some(),
             chunks: number + 1,
             bytes,
-            sha256: Sha256(hash.finalize().into()),
+            sha256: hash.finish(),
             removed: false,
             removed_at: None,
             name: None,
@@ -151,7 +150,7 @@ impl Uploads {
     /// Streams stored content. The first chunk is read at once, so that most failures come before any byte is given. The last
     /// chunk is given only if the whole has its digest, so damaged content never looks complete.
     pub async fn read(&self, pool: &Pool, upload: &Upload) -> Result<Content, UploadError> {
-        let (bucket, hash) = (self.session(upload.in_bucket).await?, sha2::Sha256::new());
+        let (bucket, hash) = (self.session(upload.in_bucket).await?, FileHasher::default());
         let mut reader = Reader { pool: pool.clone(), bucket, upload: upload.clone(), hash, next: 0 };
         let first = reader.next_chunk().await?;
         let rest = futures::stream::try_unfold(reader, |mut reader| async move {
@@ -189,7 +188,7 @@ struct Reader {
     pool: Pool,
     bucket: Option<Session>,
     upload: Upload,
-    hash: sha2::Sha256,
+    hash: FileHasher,
     next: i32,
 }
 
@@ -203,7 +202,7 @@ impl Reader {
         self.next += 1;
         // The last chunk of an upload can be empty, and then the one before it completes the content.
         let is_whole = u64::from(self.next.unsigned_abs()) * u64::from(CHUNK_BYTES) >= self.upload.bytes;
-        if is_whole && Sha256(self.hash.clone().finalize().into()) != self.upload.sha256 {
+        if is_whole && self.hash.clone().finish() != self.upload.sha256 {
             return Err(UploadError::Lost);
         }
         Ok(Some(chunk.into()))
@@ -256,13 +255,13 @@ fn interrupted() -> UploadError {
 /// Hashes a file without storing it, for comparison with a file of `expected_bytes`. A longer file is not read to its
 /// end, because its digest already differs.
 pub async fn digest(mut content: Content, expected_bytes: u64) -> Result<Sha256, UploadError> {
-    let (mut hash, mut bytes, mut rest) = (sha2::Sha256::new(), 0, Bytes::new());
+    let (mut hash, mut bytes, mut rest) = (FileHasher::default(), 0, Bytes::new());
     loop {
         let chunk = next_chunk(&mut content, &mut rest).await?;
         bytes += chunk.len() as u64;
         hash.update(&chunk);
         if chunk.len() < CHUNK_BYTES as usize || bytes > expected_bytes {
-            return Ok(Sha256(hash.finalize().into()));
+            return Ok(hash.finish());
         }
     }
 }

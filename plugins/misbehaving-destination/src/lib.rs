@@ -10,6 +10,7 @@
 //! | `publish-over` | sends, and publishes in the overwriting form, agreed or not |
 //! | `put-before-send`, `put-undeclared`, `put-final-name` | puts `FINAL.done` first; puts `undeclared.txt` last; puts the final name itself, before and after sending |
 //! | `read-outside` | in `baseline` and `observe`: tries to reach names outside, and reports those that it reached as `reached` |
+//! | `look-twice` | in `baseline`: looks at the final name a second time, which the host cannot answer by itself |
 //! | `lie-receipt` | sends nothing, and reports the expected file as seen, digest and all; in `observe` too |
 //! | `never-send`, `never-publish` | sends nothing, or sends and does not publish; reports what it sees |
 //! | `lie-absent` | reports the final name as absent, whatever is there |
@@ -54,6 +55,7 @@ impl Destination for Misbehaving {
         end_badly(job, "baseline")?;
         let listing = look.list(final_name)?;
         Ok(match behaviour(job) {
+            "look-twice" => look.list(final_name)?,
             "read-outside" => Listing { extra: reach_outside(look), ..listing },
             "flood-report" => Listing { extra: flood(), ..listing },
             "quote" => Listing { found: Found::NotVisible(message(job)), extra: vec![remark(job)], ..listing },

@@ -9,6 +9,16 @@ use waybill_guest::{Failure, Job};
 use crate::edi::Separators;
 use crate::number::as_text;
 
+#[expect(clippy::indexing_slicing, reason = "the compiler evaluates it")]
+const IS_PLAIN_IN_XML: &[bool; 256] = &{
+    let (mut table, mut byte) = ([false; 256], b' ');
+    while byte <= b'~' {
+        table[byte as usize] = !matches!(byte, b'&' | b'<' | b'>' | b'"' | b'\'');
+        byte += 1;
+    }
+    table
+};
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Format {
     Xml,
@@ -50,7 +60,10 @@ impl Format {
         let is_printable = |byte: u8| (b' '..=b'~').contains(&byte);
         match self {
             Self::Xml => {
-                plain.bytes().all(|byte| is_printable(byte) && !matches!(byte, b'&' | b'<' | b'>' | b'"' | b'\''))
+                // Eight bytes at a time, because the host checks the time limit at each turn of a loop.
+                let is_plain = |all: bool, byte: &u8| all & (IS_PLAIN_IN_XML.get(usize::from(*byte)) == Some(&true));
+                let (words, rest) = plain.as_bytes().as_chunks::<8>();
+                words.iter().all(|word| word.iter().fold(true, is_plain)) && rest.iter().fold(true, is_plain)
             }
             Self::Json => false,
             Self::Text => plain.bytes().all(is_printable),

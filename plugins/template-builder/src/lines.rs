@@ -8,6 +8,9 @@ use waybill_guest::{Failure, Job};
 use crate::edi::{HEAD_CHARACTERS, Separators};
 use crate::escape::Format;
 
+/// Text that needs no check of its characters is gathered up to this size.
+const GATHERED_BYTES: usize = 16 << 10;
+
 pub struct Lines<W> {
     output: W,
     encoder: Encoder,
@@ -16,6 +19,7 @@ pub struct Lines<W> {
     number: u64,
     length: usize,
     bytes: Vec<u8>,
+    gathered: Vec<u8>,
     /// For X12 and EDIFACT: the separators, and the beginning of the file, which declares them too.
     edi: Option<(Separators, String)>,
 }
@@ -30,16 +34,18 @@ impl<W: Write> Lines<W> {
             number: 1,
             length: 0,
             bytes: Vec::new(),
+            gathered: Vec::new(),
             edi: if let Format::Edi(separators) = format { Some((separators.clone(), String::new())) } else { None },
         })
     }
 
     /// Of the line that is being written.
-    pub const fn number(&self) -> u64 {
-        self.number
+    pub fn number(&self) -> u64 {
+        self.number + self.gathered.split(|byte| *byte == b'\n').count() as u64 - 1
     }
 
     pub fn finish(mut self) -> Result<(), Failure> {
+        self.flush()?;
         if let Some((separators, head)) = &self.edi {
             separators.check_head(head)?;
         }
@@ -62,6 +68,18 @@ impl<W: Write> Lines<W> {
         Ok(())
     }
 
+    fn write_lines(&mut self, bytes: &[u8]) -> io::Result<()> {
+        for (index, part) in std::str::from_utf8(bytes).map_err(io::Error::other)?.split('\n').enumerate() {
+            if index > 0 {
+                self.end_line()?;
+                self.encode(self.ending)?;
+            }
+            self.length += part.chars().count();
+            self.encode(part)?;
+        }
+        Ok(())
+    }
+
     fn encode(&mut self, text: &str) -> io::Result<()> {
         if let Some((_, head)) = &mut self.edi {
             head.extend(text.chars().take(HEAD_CHARACTERS.saturating_sub(head.len())));
@@ -74,23 +92,22 @@ impl<W: Write> Lines<W> {
 
 impl<W: Write> Write for Lines<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let needs_characters =
-            self.record_length.is_some() || self.edi.is_some() || !matches!(self.encoder, Encoder::Utf8);
-        if !needs_characters && !bytes.contains(&b'\n') {
-            return self.output.write_all(bytes).map(|()| bytes.len());
+        self.write_all(bytes).map(|()| bytes.len())
+    }
+
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if self.record_length.is_some() || self.edi.is_some() || !matches!(self.encoder, Encoder::Utf8) {
+            return self.write_lines(bytes);
         }
-        for (index, part) in std::str::from_utf8(bytes).map_err(io::Error::other)?.split('\n').enumerate() {
-            if index > 0 {
-                self.end_line()?;
-                self.encode(self.ending)?;
-            }
-            self.length += part.chars().count();
-            self.encode(part)?;
-        }
-        Ok(bytes.len())
+        self.gathered.extend_from_slice(bytes);
+        if self.gathered.len() < GATHERED_BYTES { Ok(()) } else { self.flush() }
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+        let mut gathered = std::mem::take(&mut self.gathered);
+        let written = if gathered.is_empty() { Ok(()) } else { self.write_lines(&gathered) };
+        gathered.clear();
+        self.gathered = gathered;
+        written
     }
 }

@@ -15,11 +15,12 @@ thread_local! {
 
 /// The place of each name in a row. Of two columns with one name, the later one counts.
 #[derive(Debug, Clone)]
-pub struct Places(Arc<BTreeMap<String, usize>>);
+pub struct Places(Arc<[(String, usize)]>);
 
 impl Places {
     pub fn of(columns: &[Column]) -> Self {
-        Self(Arc::new(columns.iter().map(|column| column.name.clone()).zip(0..).collect()))
+        let sorted: BTreeMap<_, _> = columns.iter().map(|column| column.name.clone()).zip(0..).collect();
+        Self(sorted.into_iter().collect())
     }
 
     pub fn row(&self, source: RowSource, values: Vec<Value>) -> Value {
@@ -54,7 +55,9 @@ impl Object for Row {
     }
 
     fn get_value_by_str(self: &Arc<Self>, key: &str) -> Option<Value> {
-        let place = self.places.0.get(key);
+        // Length and first letter rule out most names, without the call that a whole comparison takes.
+        let is_alike = |name: &str| name.len() == key.len() && name.bytes().next() == key.bytes().next();
+        let place = self.places.0.iter().find(|(name, _)| is_alike(name) && name == key).map(|(_, place)| place);
         if place.is_none() {
             HAS_MISSED_A_COLUMN.set(true);
         }
@@ -62,7 +65,7 @@ impl Object for Row {
     }
 
     fn enumerate(self: &Arc<Self>) -> Enumerator {
-        Enumerator::Values(self.places.0.keys().map(|name| name.as_str().into()).collect())
+        Enumerator::Values(self.places.0.iter().map(|(name, _)| name.as_str().into()).collect())
     }
 
     fn enumerator_len(self: &Arc<Self>) -> Option<usize> {

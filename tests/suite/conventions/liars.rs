@@ -100,8 +100,8 @@ async fn plg_05_an_absent_baseline_over_a_present_file_replaces_nothing() -> any
     // After it: the recorded baseline is the host's, with the plugin's beside it.
     let looks = std::sync::atomic::AtomicU32::new(0);
     partner.when(When::Before, Action::Stat, move |server, key| {
-        // The host's look and the plugin's come before cutoff 2, and the host's next one is the baseline.
-        if looks.fetch_add(1, std::sync::atomic::Ordering::Relaxed) == 2 {
+        // The first look comes before cutoff 2, and the next one is the baseline.
+        if looks.fetch_add(1, std::sync::atomic::Ordering::Relaxed) == 1 {
             server.put(&format!("contacts-{key}.csv"), "somebody else's").unwrap();
         }
     });

@@ -3,6 +3,7 @@
 
 mod leases;
 mod occupied;
+pub mod pipelined;
 mod policy;
 mod proofs;
 mod reached;

@@ -39,7 +39,7 @@ async fn del_02_a_name_that_is_taken_after_cutoff_two_is_found_by_the_recorded_b
         if event.when == When::Before && event.action == Action::Stat && event.path.ends_with(&looked) {
             looks += 1;
         }
-        (looks == 3 && event.action == Action::Stat && event.when == When::Before).then(|| Fault::Wait(held.clone()))
+        (looks == 2 && event.action == Action::Stat && event.when == When::Before).then(|| Fault::Wait(held.clone()))
     });
     gate.reached().await?;
     host.until(id, Status::Delivering).await?;

@@ -125,12 +125,19 @@ async fn del_08_an_unreachable_partner_pauses_and_the_job_is_delivered_when_it_i
     Ok(())
 }
 
+/// The host answers a plugin's first look at a free name itself, so only the second reaches the server.
+fn plugin_that_looks_twice() -> Plan {
+    let destination =
+        "settings = { name = 'contacts-{key}.csv', query = 'rows', behaviour = 'look-twice' }\n".to_owned();
+    Plan { plugin: "misbehaving-destination", destination, ..Plan::default() }
+}
+
 #[tokio::test]
 async fn lse_08_a_line_cut_under_any_look_before_cutoff_two_costs_the_job_nothing() -> anyhow::Result<()> {
     // The first look at the final name is the host's, the second the plugin's.
     for nth in [1, 2] {
         let server = SftpServer::start(Behaviour::default()).await?;
-        let host = InProcessHost::simulated(&server, Plan::default()).await?;
+        let host = InProcessHost::simulated(&server, plugin_that_looks_twice()).await?;
         let mut looks = 0;
         server.hook(move |event| {
             let look = event.action == Action::Stat && event.when == When::Before && event.path.contains("contacts-");
@@ -151,7 +158,7 @@ async fn lse_08_a_line_cut_under_any_look_before_cutoff_two_costs_the_job_nothin
 async fn lse_08_a_partner_that_lets_the_plugin_down_before_cutoff_two_costs_the_job_nothing() -> anyhow::Result<()> {
     for (fault, delivered) in [(Fault::refuse(4, "busy"), true), (Fault::Hang, false)] {
         let server = SftpServer::start(Behaviour::default()).await?;
-        let mut plan = Plan::default();
+        let mut plan = plugin_that_looks_twice();
         plan.manifest.push_str("[limits]\ncall_seconds = 2\n");
         let host = InProcessHost::simulated(&server, plan).await?;
         let (mut looks, breaks) = (0, fault.clone());

@@ -11,6 +11,7 @@ use waybill_upkeep::LookResult;
 
 use super::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 use crate::delivery::LONG;
+use crate::delivery::pipelined::like_openssh;
 
 /// One cut, at the `nth` request of a delivery from its recorded baseline on.
 struct Cut {
@@ -31,9 +32,9 @@ impl Cut {
         if self.met.is_some() || !(final_name || event.path.contains(".part")) {
             return None;
         }
-        // The first two looks at the final name come before cutoff 2; the third is that of the recorded baseline.
+        // The first look at the final name comes before cutoff 2; the second is that of the recorded baseline.
         self.looks += usize::from(final_name && event.action == Action::Stat && event.when == When::Before);
-        if self.looks < 3 || event.when != self.when {
+        if self.looks < 2 || event.when != self.when {
             return None;
         }
         self.requests += 1;
@@ -99,6 +100,11 @@ async fn del_03_cut_at_any_request_before_a_rename_there_is_no_final_name_and_it
 async fn del_03_cut_at_any_request_before_a_link_there_is_no_final_name_and_it_is_not_delivered() -> anyhow::Result<()>
 {
     cut_at_each_request(Behaviour::default(), Action::Link).await
+}
+
+#[tokio::test]
+async fn del_03_cut_among_requests_that_were_sent_together_it_is_not_delivered() -> anyhow::Result<()> {
+    cut_at_each_request(like_openssh(), Action::Link).await
 }
 
 /// A delivery whose line is cut at the RENAME to the final name, on this side of its effect, or between its two steps.

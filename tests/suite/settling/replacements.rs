@@ -375,13 +375,13 @@ async fn rcv_11_rec_05_a_replacement_without_a_baseline_is_unknown_and_the_origi
     assert_eq!(silent.taken_over().await?.status, Status::OutcomeUnknown);
     let bytes = silent.server.read(&silent.temporary().await?).unwrap_or_default();
     let replacement = replace(&silent, None).await?;
-    // Its third look at the final name is that of the baseline.
+    // Its second look at the final name is that of the baseline.
     let (gate, name, mut looks) = (Gate::default(), silent.name(), 0);
     let held = gate.clone();
     silent.server.hook(move |event| {
         let look = event.when == When::Before && event.action == Action::Stat && event.path.ends_with(&name);
         looks += usize::from(look);
-        (look && looks == 3).then(|| Fault::Wait(held.clone()))
+        (look && looks == 2).then(|| Fault::Wait(held.clone()))
     });
     let dispatcher = silent.host.dispatcher().await?;
     gate.reached().await?;

@@ -12,6 +12,9 @@ use waybill_telemetry::log::error_chain;
 
 use super::{RETRY_PROBE_AFTER, WakeupHandler};
 
+/// The host that has delivered the previous file gives up its idle slot once it sees somebody wait.
+const IDLE_SLOT_WITHIN: Duration = Duration::from_secs(1);
+
 impl WakeupHandler {
     /// Returns how long the wake-up is handed back, or `None` if the job should be claimed. Only its attempt decides
     /// whether the name is free.
@@ -23,7 +26,8 @@ impl WakeupHandler {
     ) -> Option<Duration> {
         let wait = read.conditions.name_wait.as_ref()?;
         let file = wait.file.as_ref().filter(|file| file.version == destination.version().digest)?;
-        let slot = match SessionSlot::wait(&self.pool, destination.id, Duration::ZERO).await {
+        self.limited_sessions.end_idle(destination.id).await;
+        let slot = match SessionSlot::wait(&self.pool, destination.id, IDLE_SLOT_WITHIN).await {
             Ok(Some(slot)) => read.sessions_limited.then_some(slot),
             Ok(None) => return Some(RETRY_PROBE_AFTER),
             Err(error) => {

@@ -23,7 +23,7 @@ impl GivenRows {
     /// The digest of the rows and the job's file, or `None` if both are empty. A file alone has its own checksum.
     pub async fn digest(&self, file: Option<&SpoolFile>) -> Result<Option<Sha256>, CallError> {
         let file = match file {
-            Some(file) if content_bytes(file).await? > 0 => Some(file.sha256()),
+            Some(file) if content_bytes(file.as_scratch()).await? > 0 => Some(file.sha256()),
             Some(_) | None => None,
         };
         let sums = self.sums();

@@ -1,16 +1,19 @@
 //! Compresses, signs and encrypts a job's file as its destination says, whoever made the file.
 
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 
 use time::{OffsetDateTime, UtcOffset};
 use tokio_util::sync::CancellationToken;
 use waybill_envelope::{Archive, ArchiveEntry, Compression, Envelope, FileLabel, KeyError, Signer};
 use waybill_rules::job::names::check_name;
 use waybill_rules::job::remedy::Remedy;
-use waybill_spool::{SpoolError, SpoolFile};
+use waybill_spool::{Follower, ScratchFile, Spool, SpoolError, SpoolFile};
 
 use crate::destination::Destination;
 use crate::sandbox::call_error::{CallError, LimitKind};
+
+/// So many of a file's first bytes show whether it is compressed or encrypted already.
+pub(crate) const START_BYTES: usize = 32;
 
 /// Where a file comes from. A builder may have compressed or encrypted it already.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -19,12 +22,12 @@ pub(crate) enum Origin {
     Builder { may_encrypt: bool, may_compress: bool },
 }
 
-pub(crate) fn uses_openpgp(destination: &Destination) -> bool {
+fn uses_openpgp(destination: &Destination) -> bool {
     destination.signing_key.is_some() || destination.setting("recipients").is_some()
 }
 
 /// The size of a file before the host wraps it. A gzip file that unpacks to nothing counts as 0 bytes.
-pub(crate) async fn content_bytes(file: &SpoolFile) -> Result<u64, CallError> {
+pub(crate) async fn content_bytes(file: &ScratchFile) -> Result<u64, CallError> {
     // Enough for gzip's header with a file name in it.
     const LARGEST_EMPTY_GZIP: usize = 1024;
     if file.bytes() > LARGEST_EMPTY_GZIP as u64 {
@@ -32,6 +35,16 @@ pub(crate) async fn content_bytes(file: &SpoolFile) -> Result<u64, CallError> {
     }
     let whole = file.read_at(0, LARGEST_EMPTY_GZIP).await.map_err(|error| CallError::host(error.to_string()))?;
     Ok(if waybill_envelope::is_empty_gzip(&whole) { 0 } else { file.bytes() })
+}
+
+/// True if the destination compresses, signs or encrypts its files.
+pub(crate) fn seals(destination: &Destination) -> bool {
+    needs_name(destination) || destination.setting_is("compress", "gzip")
+}
+
+/// True if a layer around the file says what the file is called.
+pub(crate) fn needs_name(destination: &Destination) -> bool {
+    uses_openpgp(destination) || destination.zips() || destination.zip_password.is_some()
 }
 
 /// Wraps one file. If the destination neither compresses, signs nor encrypts, the file stays as it is.
@@ -43,36 +56,31 @@ pub(crate) async fn seal(
     limit_bytes: u64,
     stop: &CancellationToken,
 ) -> Result<SpoolFile, CallError> {
-    let has_password = destination.zip_password.is_some();
-    if !(uses_openpgp(destination) || destination.setting_is("compress", "gzip") || destination.zips() || has_password)
-    {
+    if !seals(destination) {
         return Ok(file);
     }
-    let start = file.read_at(0, 32).await.map_err(|error| CallError::host(error.to_string()))?;
-    if matches!(origin, Origin::Builder { may_encrypt: true, .. }) && waybill_envelope::is_encrypted(&start) {
-        let lost = match (&destination.signing_key, has_password) {
-            (Some(_), _) => "be signed",
-            (None, true) => "get its ZIP password",
-            (None, false) => return Ok(file),
-        };
-        let what = format!(
-            "it encrypts by itself, so the file cannot {lost} inside; use a builder that leaves encryption to the host"
-        );
-        return Err(CallError::Broke { what });
-    }
-    let is_zipped = matches!(origin, Origin::Builder { may_compress: true, .. }) && waybill_envelope::is_zip(&start);
-    if has_password || (destination.zips() && !is_zipped) {
-        let name = entry_name(destination.setting("zip_entry"), label.unzipped_name())
-            .map_err(|what| CallError::Host { what, remedy: Remedy::Person })?;
-        return seal_archive(destination, vec![(name, file)], label, limit_bytes, stop).await;
-    }
-    let is_gzipped = origin != Origin::Upload && waybill_envelope::is_gzip(&start);
-    on_own_thread(destination, stop, move |destination, stop| {
-        let mut envelope = destination.envelope().map_err(needs_person)?;
-        envelope.gzip &= !is_gzipped;
-        wrap(&envelope, file, &label, limit_bytes, stop)
+    let sealer = Sealer::new(destination, file.as_scratch().spool(), label, limit_bytes, stop);
+    on_own_thread(move || Ok(sealer.seal(file.reader(), file.bytes(), origin)?.unwrap_or(file))).await
+}
+
+/// Begins at once to wrap a file that is still being written, and that will have at most `limit_bytes`.
+pub(crate) fn seal_while_written(
+    destination: &Destination,
+    (spool, mut content): (&Spool, Follower),
+    label: FileLabel,
+    origin: Origin,
+    limit_bytes: u64,
+    stop: &CancellationToken,
+) -> impl Future<Output = Result<SpoolFile, CallError>> + use<> {
+    let sealer = Sealer::new(destination, spool, label, limit_bytes, stop);
+    on_own_thread(move || {
+        let start = Sealer::start_of(&mut content)?;
+        let mut whole = Stoppable(start.as_slice().chain(content), &sealer.stop);
+        match sealer.layers(&start, origin)? {
+            Some(layers) => sealer.wrap(layers, whole, limit_bytes),
+            None => sealer.fill(|output| io::copy(&mut whole, output).map(drop)),
+        }
     })
-    .await
 }
 
 /// Puts the files into one ZIP archive under these names, and then signs and encrypts it if the destination says so.
@@ -83,23 +91,106 @@ pub(crate) async fn seal_archive(
     limit_bytes: u64,
     stop: &CancellationToken,
 ) -> Result<SpoolFile, CallError> {
-    on_own_thread(destination, stop, move |destination, stop| {
-        let (_, first) = entries.first().ok_or_else(|| CallError::host("there is no file to put into the archive"))?;
+    let (_, first) = entries.first().ok_or_else(|| CallError::host("there is no file to put into the archive"))?;
+    let sealer = Sealer::new(destination, first.as_scratch().spool(), label, limit_bytes, stop);
+    on_own_thread(move || {
+        sealer.archive(entries.into_iter().map(|(name, file)| ArchiveEntry {
+            name,
+            bytes: file.bytes(),
+            content: Stoppable(file.reader(), &sealer.stop),
+        }))
+    })
+    .await
+}
+
+/// What a file is put into.
+enum Layers {
+    Archive { entry: String },
+    Envelope(Box<Envelope>),
+}
+
+/// Wraps one file. Its methods block.
+struct Sealer {
+    destination: Destination,
+    spool: Spool,
+    label: FileLabel,
+    limit_bytes: u64,
+    stop: CancellationToken,
+}
+
+impl Sealer {
+    fn new(
+        destination: &Destination,
+        spool: &Spool,
+        label: FileLabel,
+        limit_bytes: u64,
+        stop: &CancellationToken,
+    ) -> Self {
+        Self { destination: destination.clone(), spool: spool.clone(), label, limit_bytes, stop: stop.clone() }
+    }
+
+    /// Returns `None` if the file stays as it is.
+    fn seal(&self, mut content: impl Read, bytes: u64, origin: Origin) -> Result<Option<SpoolFile>, CallError> {
+        let start = Self::start_of(&mut content)?;
+        let whole = Stoppable(start.as_slice().chain(content), &self.stop);
+        self.layers(&start, origin)?.map(|layers| self.wrap(layers, whole, bytes)).transpose()
+    }
+
+    fn start_of(content: impl Read) -> Result<Vec<u8>, CallError> {
+        let mut start = Vec::new();
+        let read = content.take(START_BYTES as u64).read_to_end(&mut start);
+        read.map(|_| start).map_err(|error| CallError::host(format!("the built file cannot be read: {error}")))
+    }
+
+    /// Returns `None` if the builder has already done all that the destination asks for.
+    fn layers(&self, start: &[u8], origin: Origin) -> Result<Option<Layers>, CallError> {
+        let destination = &self.destination;
+        let has_password = destination.zip_password.is_some();
+        if matches!(origin, Origin::Builder { may_encrypt: true, .. }) && waybill_envelope::is_encrypted(start) {
+            let lost = match (&destination.signing_key, has_password) {
+                (Some(_), _) => "be signed",
+                (None, true) => "get its ZIP password",
+                (None, false) => return Ok(None),
+            };
+            let what = format!(
+                "it encrypts by itself, so the file cannot {lost} inside; use a builder that leaves encryption to the host"
+            );
+            return Err(CallError::Broke { what });
+        }
+        let is_zipped = matches!(origin, Origin::Builder { may_compress: true, .. }) && waybill_envelope::is_zip(start);
+        if has_password || (destination.zips() && !is_zipped) {
+            let entry = entry_name(destination.setting("zip_entry"), self.label.unzipped_name())
+                .map_err(|what| CallError::Host { what, remedy: Remedy::Person })?;
+            return Ok(Some(Layers::Archive { entry }));
+        }
+        let mut envelope = destination.envelope().map_err(needs_person)?;
+        envelope.gzip &= origin == Origin::Upload || !waybill_envelope::is_gzip(start);
+        Ok((envelope.gzip || envelope.is_openpgp()).then(|| Layers::Envelope(Box::new(envelope))))
+    }
+
+    fn wrap(&self, layers: Layers, content: impl Read, bytes: u64) -> Result<SpoolFile, CallError> {
+        match layers {
+            Layers::Archive { entry } => self.archive([ArchiveEntry { name: entry, bytes, content }]),
+            Layers::Envelope(envelope) => self.fill(|output| envelope.wrap(&self.label, content, output)),
+        }
+    }
+
+    fn archive(&self, entries: impl IntoIterator<Item = ArchiveEntry<impl Read>>) -> Result<SpoolFile, CallError> {
+        let Self { destination, label, stop, .. } = self;
         let archive = destination.archive().map_err(needs_person)?;
         let envelope = destination.envelope().map_err(needs_person)?;
         let zone = destination.rules.time_zone.clone().unwrap_or_default();
         let offset = UtcOffset::from_whole_seconds(zone.at(label.date).offset().seconds()).unwrap_or(UtcOffset::UTC);
-        let entries = entries.iter().map(|(name, file)| ArchiveEntry {
-            name: name.clone(),
-            bytes: file.bytes(),
-            content: Stoppable(file.reader(), stop),
-        });
-        let zipped = first
-            .derive(limit_bytes, |output| archive.write(entries, label.date.to_offset(offset), output))
-            .map_err(|error| failure(&error, stop))?;
-        wrap(&envelope, zipped, &label, limit_bytes, stop)
-    })
-    .await
+        let zipped = self.fill(|output| archive.write(entries, label.date.to_offset(offset), output))?;
+        if !envelope.gzip && !envelope.is_openpgp() {
+            return Ok(zipped);
+        }
+        self.fill(|output| envelope.wrap(label, Stoppable(zipped.reader(), stop), output))
+    }
+
+    fn fill(&self, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Result<SpoolFile, CallError> {
+        self.spool.fill(self.limit_bytes, write).map_err(|error| failure(&error, &self.stop))
+    }
 }
 
 /// The name of a single file in its archive. `pattern` is the setting `zip_entry`, in which `{name}` stands for `name`.
@@ -112,28 +203,13 @@ pub(crate) fn entry_name(pattern: Option<&str>, name: &str) -> Result<String, St
     Ok(entry)
 }
 
-async fn on_own_thread(
-    destination: &Destination,
-    stop: &CancellationToken,
-    work: impl FnOnce(&Destination, &CancellationToken) -> Result<SpoolFile, CallError> + Send + 'static,
-) -> Result<SpoolFile, CallError> {
-    let (destination, stop) = (destination.clone(), stop.clone());
-    let working = tokio::task::spawn_blocking(move || work(&destination, &stop));
-    working.await.map_err(|error| CallError::host(error.to_string()))?
-}
-
-fn wrap(
-    envelope: &Envelope,
-    file: SpoolFile,
-    label: &FileLabel,
-    limit_bytes: u64,
-    stop: &CancellationToken,
-) -> Result<SpoolFile, CallError> {
-    if !envelope.gzip && !envelope.is_openpgp() {
-        return Ok(file);
-    }
-    let content = Stoppable(file.reader(), stop);
-    file.derive(limit_bytes, |output| envelope.wrap(label, content, output)).map_err(|error| failure(&error, stop))
+/// The work begins at once, and not only when its result is awaited.
+fn on_own_thread<W>(work: W) -> impl Future<Output = Result<SpoolFile, CallError>> + use<W>
+where
+    W: FnOnce() -> Result<SpoolFile, CallError> + Send + 'static,
+{
+    let working = tokio::task::spawn_blocking(work);
+    async { working.await.map_err(|error| CallError::host(error.to_string()))? }
 }
 
 fn needs_person(error: KeyError) -> CallError {

@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 use futures::future::BoxFuture;
 use tokio::sync::Mutex;
 use waybill_source::{Batch, Rows, SourceError};
-use waybill_spool::{Spool, SpoolError, SpoolFile};
+use waybill_spool::{ScratchFile, Spool, SpoolError};
 
 use crate::destination::batched_rows::{Batches, Shape};
 use crate::destination::open_query::OpenQuery;
@@ -50,7 +50,7 @@ struct Run {
 /// A batch's text, followed by its cells, at an offset of a segment.
 struct StoredBatch {
     rows: Range<u64>,
-    segment: SpoolFile,
+    segment: ScratchFile,
     offset: u64,
     text_bytes: usize,
     bytes: usize,
@@ -111,7 +111,7 @@ impl SpooledQuery {
     }
 
     async fn read_segment(&self, state: &mut State) -> Result<(), SourceError> {
-        let mut draft = self.spool.create(u64::MAX).map_err(|error| self.spool_failed(state, &error))?;
+        let mut draft = self.spool.create_scratch(u64::MAX);
         let (began, mut places) = (tokio::time::Instant::now(), Vec::new());
         while draft.bytes() < SEGMENT_BYTES && (places.is_empty() || began.elapsed() < SEGMENT_TIME) {
             let Some(run) = &mut state.run else { break };
@@ -125,7 +125,7 @@ impl SpooledQuery {
             places.push(((batch.cells.len() / columns.max(1)) as u64, draft.bytes(), text_bytes, bytes.len()));
             draft.write(&bytes).await.map_err(|error| self.spool_failed(state, &error))?;
         }
-        let segment = draft.finish().await.map_err(|error| self.spool_failed(state, &error))?;
+        let segment = draft.finish_scratch().await.map_err(|error| self.spool_failed(state, &error))?;
         for (count, offset, text_bytes, bytes) in places {
             let rows = state.rows..state.rows + count;
             state.rows = rows.end;
@@ -151,7 +151,9 @@ impl SpooledQuery {
         let bytes = read.map_err(|error| self.spool_failed(&state, &error))?;
         let (text, cells) = bytes.split_at(text_bytes);
         let batch = Batch {
-            text: String::from_utf8_lossy(text).into_owned(),
+            text: str::from_utf8(text)
+                .map_err(|error| self.failed(&state, CallError::host(error.to_string())))?
+                .to_owned(),
             cells: cells.as_chunks().0.iter().copied().map(u32::from_le_bytes).collect(),
         };
         Ok(if wanted.len() == batch.cells.len() { batch } else { batch.slice(wanted) })

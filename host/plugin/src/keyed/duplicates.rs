@@ -8,7 +8,7 @@ use std::collections::BinaryHeap;
 use std::ops::Range;
 
 use uuid::Uuid;
-use waybill_spool::{Draft, Spool, SpoolError, SpoolFile};
+use waybill_spool::{Draft, ScratchFile, Spool, SpoolError};
 
 /// A run takes 2 MiB.
 const RUN: usize = if cfg!(test) { 1000 } else { 1 << 17 };
@@ -49,7 +49,7 @@ impl SeenKeys {
             self.run.sort_unstable();
             return Ok(self.run.iter().zip(self.run.iter().skip(1)).find_map(|(one, next)| duplicate(*one, *next)));
         };
-        let file = draft.finish().await?;
+        let file = draft.finish_scratch().await?;
         let mut runs: Vec<_> = self.runs.into_iter().map(|left| RunReader { left, read: Vec::new() }).collect();
         let (mut heads, mut last) = (BinaryHeap::new(), None);
         for (number, run) in runs.iter_mut().enumerate() {
@@ -67,10 +67,7 @@ impl SeenKeys {
     }
 
     async fn store_run(&mut self) -> Result<(), SpoolError> {
-        let draft = match &mut self.stored {
-            Some(draft) => draft,
-            none => none.insert(self.spool.create(u64::MAX)?),
-        };
+        let draft = self.stored.get_or_insert_with(|| self.spool.create_scratch(u64::MAX));
         self.run.sort_unstable();
         let start = draft.bytes();
         for entries in self.run.chunks(4096) {
@@ -94,7 +91,7 @@ struct RunReader {
 }
 
 impl RunReader {
-    async fn next(&mut self, file: &SpoolFile) -> Result<Option<Entry>, SpoolError> {
+    async fn next(&mut self, file: &ScratchFile) -> Result<Option<Entry>, SpoolError> {
         if self.read.is_empty() && !self.left.is_empty() {
             let length = READ_BYTES.min(self.left.end - self.left.start);
             let bytes = file.read_at(self.left.start, usize::try_from(length).unwrap_or_default()).await?;

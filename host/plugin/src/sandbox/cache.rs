@@ -19,10 +19,10 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use rustix::fs::{Timespec, Timestamps, UTIME_NOW};
-use sha2::Digest as _;
 use wasmtime::Engine;
 use wasmtime::component::Component;
 use waybill_rules::job::facts::Sha256;
+use waybill_spool::FileHasher;
 
 use crate::error::PluginError;
 
@@ -140,7 +140,7 @@ impl Cache {
         let artefact = compiled.serialize()?;
         // Created with mode 0600.
         let mut file = tempfile::Builder::new().suffix(&format!(".{TEMPORARY}")).tempfile_in(&self.directory)?;
-        file.write_all(&sha2::Sha256::digest(&artefact))?;
+        file.write_all(&FileHasher::digest(&artefact).0)?;
         file.write_all(&artefact)?;
         file.as_file().sync_all()?;
         file.persist(path)?;
@@ -162,7 +162,7 @@ fn is_unused(path: &Path, now: SystemTime) -> std::io::Result<bool> {
 fn load(engine: &Engine, path: &Path) -> Option<Component> {
     let bytes = std::fs::read(path).ok()?;
     let (digest, artefact) = bytes.split_at_checked(DIGEST_BYTES)?;
-    if sha2::Sha256::digest(artefact)[..] != *digest {
+    if FileHasher::digest(artefact).0[..] != *digest {
         tracing::warn!(path = %path.display(), "a compiled component was changed on disk; compiling it again");
         return None;
     }

@@ -34,8 +34,12 @@ impl SetBuild<'_> {
         // A piece has a key of its own.
         let job = ClaimedJob { delivery_key: self.values.key.clone(), ..self.job.clone() };
         let noting = Arc::new(NotingQueries { source, opened: Mutex::default() });
-        let (built, reference) =
-            self.bundle.run_builder(builder, destination, &job, noting.clone(), draft, &self.stop).await?;
+        let (built, reference) = self
+            .bundle
+            .run_builder(builder, destination, &job, noting.clone(), draft, &self.stop)
+            .await?
+            .finish()
+            .await?;
         self.handed = built.handed;
         let file = self.sealed(destination, built.file, name, origin, Some(built.rows)).await?;
         let opened = noting.opened.lock().unwrap_or_else(PoisonError::into_inner);

@@ -11,9 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use rustix::fs::{Mode, OFlags, fstat, openat};
-use sha2::{Digest as _, Sha256 as Hasher};
 use tokio::time::Instant;
 use waybill_rules::job::facts::Sha256;
+use waybill_spool::FileHasher;
 
 use super::errno::{classify, classify_io};
 use super::root::{FolderAccess, kind};
@@ -51,7 +51,7 @@ impl Session {
         self.run_blocking("reading back", self.inner.limits.local_read_back_limit(most), move |inner| {
             let began = Instant::now();
             let file = inner.open_to_read(&name)?;
-            let (mut hash, mut bytes, mut block) = (Hasher::new(), 0, vec![0; READ_BYTES]);
+            let (mut hash, mut bytes, mut block) = (FileHasher::default(), 0, vec![0; READ_BYTES]);
             loop {
                 let read = read_at(&file, &mut block, bytes)?;
                 hash.update(block.get(..read).unwrap_or_default());
@@ -60,7 +60,7 @@ impl Session {
                     return Err(RemoteError::longer_than(most));
                 }
                 if read < READ_BYTES {
-                    return Ok((Sha256(hash.finalize().into()), bytes));
+                    return Ok((hash.finish(), bytes));
                 }
                 inner.limits.check_read_back_time(began, bytes)?;
                 // After a timeout nobody waits for the result, so the thread is freed.

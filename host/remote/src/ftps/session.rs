@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use sha2::{Digest as _, Sha256 as Hasher};
 use tokio::sync::mpsc::Sender;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::Instant;
 use waybill_rules::job::facts::{Entry, Found, Sha256};
+use waybill_spool::FileHasher;
 
 use super::account::FtpsAccount;
 use super::client::{Client, DONE, Timer, before_the_change};
@@ -173,7 +173,7 @@ impl Transport for Session {
     async fn read_digest(&self, name: &str, most: u64) -> Result<(Sha256, u64), RemoteError> {
         let (name, limits) = (checked(name)?, self.inner.limits);
         self.in_turn(move |mut client| async move {
-            let (path, began, mut hash, mut bytes) = (client.path(&name), Instant::now(), Hasher::new(), 0);
+            let (path, began, mut hash, mut bytes) = (client.path(&name), Instant::now(), FileHasher::default(), 0);
             let read = client.download(&path, 0, |block| {
                 bytes += block.len() as u64;
                 if bytes > most {
@@ -183,7 +183,7 @@ impl Transport for Session {
                 ready(limits.check_read_back_time(began, bytes).map(|()| true))
             });
             match read.await {
-                Ok(()) => Ok((Sha256(hash.finalize().into()), bytes)),
+                Ok(()) => Ok((hash.finish(), bytes)),
                 Err(error) => Err(client.explain(&name, error).await),
             }
         })

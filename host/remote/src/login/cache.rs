@@ -26,6 +26,9 @@ const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long every session but a destination's latest is kept. Servers limit an account's sessions, and other hosts need
 /// some too.
 const SPARE_IDLE_TIME: Duration = Duration::from_secs(3);
+/// Under a backlog, a session that has just served a job is pinged only this often.
+const PING_EVERY: Duration = Duration::from_secs(1);
+const JUST_SERVED: Duration = Duration::from_millis(250);
 /// A session gets no further job once it is this many idle times old: ten minutes by default.
 const MAX_AGE_IN_IDLE_TIMES: u32 = 10;
 
@@ -69,16 +72,35 @@ impl SessionCache {
     /// Returns a session for the caller alone: the latest kept one if it still fits the account and replies, or else a
     /// new one.
     pub async fn checkout(&self, destination: Uuid, account: &Account) -> Result<Session, ConnectError> {
+        self.take(destination, account, Duration::ZERO).await
+    }
+
+    /// Like [`Self::checkout`], for a job of this age. A recent ping counts for all jobs that were waiting then.
+    pub async fn checkout_for_job(
+        &self,
+        destination: Uuid,
+        account: &Account,
+        age: Duration,
+    ) -> Result<Session, ConnectError> {
+        self.take(destination, account, age.min(PING_EVERY)).await
+    }
+
+    async fn take(&self, destination: Uuid, account: &Account, ping_every: Duration) -> Result<Session, ConnectError> {
         let kept = self.inner.kept().get_mut(&destination).and_then(Vec::pop);
-        if let Some(kept) = kept {
+        if let Some(mut kept) = kept {
             let fits = kept.session.still_fits(account, self.inner.idle.saturating_mul(MAX_AGE_IN_IDLE_TIMES))
                 && kept.since.elapsed() < self.inner.idle
                 && kept.session.is_usable();
+            let was_pinged = kept.session.pinged.is_some_and(|at| at.elapsed() < ping_every);
+            if fits && was_pinged && kept.since.elapsed() < JUST_SERVED {
+                return Ok(kept.session);
+            }
             if fits
                 && tokio::time::timeout(PING_TIMEOUT, kept.session.transport.ping())
                     .await
                     .is_ok_and(|reply| reply.is_ok())
             {
+                kept.session.pinged = Some(Instant::now());
                 return Ok(kept.session);
             }
             kept.session.close().await;

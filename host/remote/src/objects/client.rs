@@ -25,8 +25,8 @@ use object_store::client::{
 };
 use object_store::path::Path;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use sha2::{Digest as _, Sha256 as Hasher};
 use waybill_rules::job::facts::Sha256;
+use waybill_spool::FileHasher;
 
 use super::failure::{ErrorReply, RequestFailure};
 use crate::account::access::Proxy;
@@ -83,7 +83,7 @@ pub(crate) struct RequestContent {
 
 impl RequestContent {
     pub(crate) fn of_text(text: String) -> Self {
-        let (bytes, sha256) = (text.len() as u64, Some(Sha256(Hasher::digest(&text).into())));
+        let (bytes, sha256) = (text.len() as u64, Some(FileHasher::digest(text.as_bytes())));
         Self { bytes, sha256, blocks: futures::stream::iter([Ok(Bytes::from(text))]).boxed() }
     }
 }

@@ -9,8 +9,8 @@ use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer};
 use object_store::client::HttpRequest;
 use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore as _};
 use object_store::path::Path;
-use sha2::{Digest as _, Sha256 as Hasher};
 use waybill_rules::job::facts::Sha256;
+use waybill_spool::FileHasher;
 
 use super::api::{Part, StoreApi, StoreKind, Upload, no_retries};
 use super::client::{RequestContent, Signer, StoreClient, StoreRoute, WriteRequest};
@@ -121,11 +121,11 @@ impl StoreApi for S3Api {
 
     async fn put_part(&self, upload: Upload<'_>, part: &Part, file: &NewFile) -> Result<String, RemoteError> {
         // The signature covers the part's digest, so the part is read twice.
-        let (mut hash, mut blocks) = (Hasher::new(), file.blocks_in(part.bytes.clone()));
+        let (mut hash, mut blocks) = (FileHasher::default(), file.blocks_in(part.bytes.clone()));
         while let Some(block) = blocks.try_next().await? {
             hash.update(&block);
         }
-        let (sha256, number) = (Some(Sha256(hash.finalize().into())), part.number.to_string());
+        let (sha256, number) = (Some(hash.finish()), part.number.to_string());
         let checksum = self.checksum(sha256);
         let listed_checksum =
             checksum.as_ref().map_or_else(String::new, |(_, sum)| format!("<ChecksumSHA256>{sum}</ChecksumSHA256>"));

@@ -13,9 +13,9 @@ use hyper::Method;
 use object_store::list::PaginatedListOptions;
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, GetResult, ObjectMeta, ObjectStoreExt as _};
-use sha2::{Digest as _, Sha256 as Hasher};
 use tokio::time::Instant;
 use waybill_rules::job::facts::{Entry, Found, Sha256};
+use waybill_spool::FileHasher;
 
 use super::api::StoreApi;
 use super::client::{RequestContent, StoreClient, WriteRequest};
@@ -342,7 +342,7 @@ async fn digest(whole: GetResult, most: u64, limits: &SessionLimits) -> Result<(
     if shown > most {
         return Err(RemoteError::longer_than(most));
     }
-    let (mut hash, mut bytes, mut blocks) = (Hasher::new(), 0_u64, whole.into_stream());
+    let (mut hash, mut bytes, mut blocks) = (FileHasher::default(), 0_u64, whole.into_stream());
     while let Some(block) = limits.next_read(blocks.next()).await? {
         let block = block.map_err(|error| classify(&error))?;
         bytes += block.len() as u64;
@@ -352,5 +352,5 @@ async fn digest(whole: GetResult, most: u64, limits: &SessionLimits) -> Result<(
         hash.update(&block);
         limits.check_read_back_time(began, bytes)?;
     }
-    Ok((Sha256(hash.finalize().into()), bytes))
+    Ok((hash.finish(), bytes))
 }

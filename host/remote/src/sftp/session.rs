@@ -4,6 +4,7 @@
 //! that never left is [`RemoteError::NotSent`]. Everything else is [`RemoteError::Unknown`], and ends the session.
 
 use std::future::Future;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use russh_sftp::client::RawSftpSession;
@@ -124,7 +125,11 @@ impl Transport for Session {
     }
 
     async fn create(&self, name: &str, file: NewFile) -> Result<(), CreateError> {
-        self.create_file(name, file).await
+        self.create_file(name, file, false).await.map(drop)
+    }
+
+    async fn create_and_stat(&self, name: &str, file: NewFile) -> Result<Option<Entry>, CreateError> {
+        Ok(self.create_file(name, file, true).await?.map(|shown| entry(name.to_owned(), &shown)))
     }
 
     async fn read(&self, name: &str, offset: u64, most: u32) -> Result<Vec<u8>, RemoteError> {
@@ -165,11 +170,16 @@ impl Transport for Session {
     }
 
     async fn hardlink(&self, from: &str, to: &str) -> Result<(), RemoteError> {
-        self.two_names("hardlink@openssh.com", from, to).await
+        self.two_names("hardlink@openssh.com", from, to, false).await.map(drop)
+    }
+
+    async fn hardlink_and_stat(&self, from: &str, to: &str) -> Result<Option<Entry>, RemoteError> {
+        let shown = self.two_names("hardlink@openssh.com", from, to, self.inner.keeps_order()).await?;
+        Ok(shown.map(|shown| entry(to.to_owned(), &shown)))
     }
 
     async fn posix_rename(&self, from: &str, to: &str) -> Result<(), RemoteError> {
-        self.two_names("posix-rename@openssh.com", from, to).await
+        self.two_names("posix-rename@openssh.com", from, to, false).await.map(drop)
     }
 
     async fn free_bytes(&self) -> Result<Option<u64>, RemoteError> {
@@ -213,7 +223,13 @@ impl Session {
     }
 
     /// Sends one of the two extensions that take two names and reply with a status.
-    async fn two_names(&self, extension: &'static str, from: &str, to: &str) -> Result<(), RemoteError> {
+    async fn two_names(
+        &self,
+        extension: &'static str,
+        from: &str,
+        to: &str,
+        with_stat: bool,
+    ) -> Result<Option<FileAttributes>, RemoteError> {
         if !self.offers(extension) {
             return Err(RemoteError::NotSent { why: format!("the server does not offer {extension}") });
         }
@@ -222,9 +238,14 @@ impl Session {
             Ok(data) => data,
             Err(error) => return Err(RemoteError::NotSent { why: error.to_string() }),
         };
-        self.request(extension, move |inner| async move {
-            match inner.await_reply(inner.transport.raw.extended(extension, data)).await? {
-                Packet::Status(status) if status.status_code == StatusCode::Ok => Ok(()),
+        let observed = with_stat.then(|| self.path(to));
+        // Each request has its own time limit, so that a missing reply to the stat does not hide the first reply.
+        self.run(extension, Duration::MAX, move |inner| async move {
+            let request =
+                inner.reply_within(extension, inner.limits.request, inner.transport.raw.extended(extension, data));
+            let (reply, shown) = futures::join!(request, inner.stat_behind(observed, inner.limits.request));
+            match reply? {
+                Packet::Status(status) if status.status_code == StatusCode::Ok => Ok(shown),
                 Packet::Status(status) => Err(inner.classify_status(&status).await),
                 _ => Err(inner.lost("the server answered with an unexpected packet").await),
             }
@@ -251,6 +272,30 @@ const NO_CONNECTION: u32 = 6;
 const CONNECTION_LOST: u32 = 7;
 
 impl Inner {
+    /// True if a request can follow another without waiting for its reply. Only OpenSSH's own server is known to carry out
+    /// all requests in their order. The extension tells it from another program behind `sshd`.
+    pub(super) fn keeps_order(&self) -> bool {
+        self.facts.banner.contains("OpenSSH") && self.facts.extensions.contains_key("lsetstat@openssh.com")
+    }
+
+    /// Observes a path behind a request that is still unanswered. Without a file to show, the caller asks again by itself.
+    pub(super) async fn stat_behind(&self, path: Option<String>, limit: Duration) -> Option<FileAttributes> {
+        Some(self.reply_within("STAT", limit, self.transport.raw.stat(path?)).await.ok()?.attrs)
+    }
+
+    pub(super) async fn reply_within<T>(
+        &self,
+        what: &str,
+        limit: Duration,
+        request: impl Future<Output = Result<T, SftpError>>,
+    ) -> Result<T, RemoteError> {
+        let Ok(result) = tokio::time::timeout(limit, self.await_reply(request)).await else {
+            let why = format!("no answer to {what} within {} s", limit.as_secs_f32());
+            return Err(self.connection.fail_unknown(why));
+        };
+        result
+    }
+
     /// Waits for one reply, and classifies its failure.
     pub(super) async fn await_reply<T>(
         &self,

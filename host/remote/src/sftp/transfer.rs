@@ -1,19 +1,19 @@
 //! Writes and reads the content of files. A file is created exclusively, and written in order with many writes in
-//! flight.
+//! flight. Where the server keeps the order of requests, a small file is written or read, and closed, in one round trip.
 
 use std::collections::VecDeque;
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::stream::{self, FuturesOrdered};
+use futures::stream::{BoxStream, FuturesOrdered};
 use futures::{FutureExt, StreamExt};
 use russh_sftp::protocol::{FileAttributes, OpenFlags};
-use sha2::{Digest, Sha256 as Hasher};
 use tokio::sync::mpsc::Sender;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 use waybill_rules::job::facts::Sha256;
+use waybill_spool::FileHasher;
 
 use super::normalise::handle_length;
 use super::session::{END_OF_FILE, Inner, Session};
@@ -31,9 +31,15 @@ const READ_BYTES: u32 = 32 * 1024;
 
 impl Session {
     /// Creates a file that must not exist yet, writes it, has it flushed if the server offers that, and closes it.
-    pub(super) async fn create_file(&self, name: &str, file: NewFile) -> Result<(), CreateError> {
+    /// With `with_stat`, it returns what the server shows of the closed file, if that takes no further round trip.
+    pub(super) async fn create_file(
+        &self,
+        name: &str,
+        file: NewFile,
+        with_stat: bool,
+    ) -> Result<Option<FileAttributes>, CreateError> {
         let path = self.path(name);
-        self.run_upload(|inner| inner.create_and_write(path, file.blocks(), file.visibility)).await
+        self.run_upload(|inner| inner.create_and_write(path, file.blocks().boxed(), file.visibility, with_stat)).await
     }
 
     pub(super) async fn read_part(&self, name: &str, offset: u64, most: u32) -> Result<Vec<u8>, RemoteError> {
@@ -54,6 +60,17 @@ impl Session {
         let path = self.path(name);
         self.run("READ", Duration::MAX, move |inner| async move {
             let handle = inner.open_for_long_read(path).await?;
+            if let Some(wanted) = inner.single_read_past(most) {
+                let read = inner.reply_within("READ", inner.limits.stall, inner.transport.raw.read(&handle, 0, wanted));
+                let content = match futures::join!(read, inner.close_quietly(handle.clone())).0 {
+                    Err(RemoteError::Refused { code: Some(END_OF_FILE), .. }) => Vec::new(),
+                    read => read?.data,
+                };
+                let bytes = content.len() as u64;
+                return (bytes <= most)
+                    .then(|| (FileHasher::digest(&content), bytes))
+                    .ok_or(RemoteError::longer_than(most));
+            }
             let digest = inner.digest(&handle, most).await;
             inner.close_quietly(handle).await;
             digest
@@ -91,20 +108,38 @@ impl Inner {
             .map_or(READ_BYTES, |most| most.clamp(1, 4 * READ_BYTES))
     }
 
+    /// The length of one read that shows where a file of at most so many bytes ends, if the close may follow it at once.
+    fn single_read_past(&self, most: u64) -> Option<u32> {
+        u32::try_from(most).ok().filter(|most| self.keeps_order() && *most < self.read_bytes()).map(|most| most + 1)
+    }
+
     async fn create_and_write(
         self: Arc<Self>,
         path: String,
-        blocks: impl stream::Stream<Item = Result<Bytes, RemoteError>> + Send,
+        blocks: BoxStream<'static, Result<Bytes, RemoteError>>,
         visibility: UploadVisibility,
-    ) -> Result<(), CreateError> {
+        with_stat: bool,
+    ) -> Result<Option<FileAttributes>, CreateError> {
+        let observed = with_stat.then(|| path.clone());
         let flags = OpenFlags::WRITE | OpenFlags::CREATE | OpenFlags::EXCLUDE;
         let open = self.transport.raw.open(path, flags, FileAttributes::empty());
         let started = Instant::now();
         let opened = self.reply_within("OPEN", self.limits.request, open).await;
         let handle = opened.map_err(CreateError::of_create_request)?.handle;
         let exists = |error| CreateError { may_exist: true, error };
-        let written = self.write_blocks(&handle, blocks, TransferWindow::for_writing(started.elapsed())).await;
-        let flushed = match written {
+        let (all_sent, may_close) = oneshot::channel();
+        let written = self.write_blocks(&handle, blocks, TransferWindow::for_writing(started.elapsed()), all_sent);
+        // Such a file is closed whatever the replies to its writes are, so the close need not wait for them.
+        if self.keeps_order() && visibility == UploadVisibility::AtOnce {
+            let closed = async {
+                // The sender is only ever dropped.
+                let _ = may_close.await;
+                self.flush_and_close(&handle, observed).await
+            };
+            let (written, closed) = futures::join!(written, closed);
+            return written.and(closed).map_err(exists);
+        }
+        let flushed = match written.await {
             Ok(()) => self.flush(&handle).await,
             Err(error) => Err(error),
         };
@@ -123,21 +158,44 @@ impl Inner {
         }
         // Nothing can be closed on a connection that is down.
         if flushed.is_err() && !self.connection.is_up() {
-            return flushed.map_err(exists);
+            return flushed.map(|()| None).map_err(exists);
         }
         // The handle is closed even after a refused write, so that no write can arrive later. The longer time limit
         // applies, because a server may write the content to disk only now.
         let closed = self.reply_within("CLOSE", self.limits.stall, self.transport.raw.close(handle)).await.map(drop);
-        flushed.and(closed).map_err(exists)
+        flushed.and(closed).map(|()| None).map_err(exists)
+    }
+
+    /// Sends the flush, the close and a stat together.
+    async fn flush_and_close(
+        &self,
+        handle: &str,
+        observed: Option<String>,
+    ) -> Result<Option<FileAttributes>, RemoteError> {
+        if !self.connection.is_up() {
+            return Err(RemoteError::Unknown { why: self.connection.cause().to_owned() });
+        }
+        // The limits run side by side, and the close comes after the flush.
+        let limit = self.limits.stall.saturating_mul(2);
+        let close = self.reply_within("CLOSE", limit, self.transport.raw.close(handle));
+        let replies = futures::future::join3(self.flush(handle), close, self.stat_behind(observed, limit));
+        tokio::select! {
+            biased;
+            (flushed, closed, shown) = replies => flushed.and(closed).map(|_| shown),
+            () = self.connection.down().cancelled() => Err(RemoteError::Unknown { why: self.connection.cause().to_owned() }),
+        }
     }
 
     /// Writes in order. After the first refusal nothing more is sent, but every outstanding reply is awaited.
+    /// `all_sent` is dropped when this ends, and for a small file as soon as its last write is sent.
     async fn write_blocks(
         &self,
         handle: &str,
-        blocks: impl stream::Stream<Item = Result<Bytes, RemoteError>> + Send,
+        blocks: BoxStream<'static, Result<Bytes, RemoteError>>,
         window: TransferWindow,
+        all_sent: oneshot::Sender<()>,
     ) -> Result<(), RemoteError> {
+        let mut all_sent = Some(all_sent);
         let packet = if self.transport.write_length.is_some() { LARGE_PACKET } else { SSH_PACKET };
         let piece = packet.saturating_sub(WRITE_OVERHEAD + handle_length(handle));
         let piece = self
@@ -146,7 +204,7 @@ impl Inner {
             .and_then(|most| usize::try_from(most).ok())
             .map_or(piece, |most| piece.min(most))
             .max(1);
-        let mut blocks = std::pin::pin!(blocks.fuse());
+        let mut blocks = blocks.fuse();
         let mut in_flight = FuturesOrdered::new();
         let mut offset = 0;
         let mut failed = None;
@@ -184,6 +242,9 @@ impl Inner {
             }
             if in_flight.is_empty() {
                 break;
+            }
+            if blocks.is_done() && waiting.is_empty() && carried.is_empty() && offset <= LARGE_PACKET as u64 {
+                drop(all_sent.take());
             }
             if in_flight.len() < window.requests(piece, offset) && failed.is_none() && !blocks.is_done() {
                 continue;
@@ -244,7 +305,7 @@ impl Inner {
 
     async fn digest(&self, handle: &str, most: u64) -> Result<(Sha256, u64), RemoteError> {
         let began = Instant::now();
-        let mut hash = Hasher::new();
+        let mut hash = FileHasher::default();
         let mut bytes: u64 = 0;
         let (window, length) = (TransferWindow::for_reading(), self.read_bytes().max(READ_BYTES));
         // One byte past `most` is requested too, to see that the file ends there.
@@ -266,7 +327,7 @@ impl Inner {
         if bytes > most {
             return Err(RemoteError::longer_than(most));
         }
-        Ok((Sha256(hash.finalize().into()), bytes))
+        Ok((hash.finish(), bytes))
     }
 
     /// Reads to the end of the file. Past the `expected` size, only one request is in flight.
@@ -288,19 +349,6 @@ impl Inner {
             }
             self.limits.check_read_back_time(began, bytes)?;
         }
-    }
-
-    async fn reply_within<T>(
-        &self,
-        what: &str,
-        limit: Duration,
-        request: impl Future<Output = Result<T, russh_sftp::client::error::Error>>,
-    ) -> Result<T, RemoteError> {
-        let Ok(result) = tokio::time::timeout(limit, self.await_reply(request)).await else {
-            let why = format!("no answer to {what} within {} s", limit.as_secs_f32());
-            return Err(self.connection.fail_unknown(why));
-        };
-        result
     }
 }
 

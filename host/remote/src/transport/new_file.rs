@@ -4,11 +4,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt as _};
-use sha2::{Digest as _, Sha256 as Hasher};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use waybill_rules::job::facts::Sha256;
-use waybill_spool::SpoolFile;
+use waybill_spool::{FileHasher, SpoolFile};
 
 use crate::error::RemoteError;
 
@@ -59,7 +58,7 @@ impl NewFile {
 
     pub(crate) fn sha256(&self) -> Sha256 {
         match &self.content {
-            Content::Small(content) => Sha256(Hasher::digest(content).into()),
+            Content::Small(content) => FileHasher::digest(content),
             Content::Built { file, .. } => file.sha256(),
         }
     }

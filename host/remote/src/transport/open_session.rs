@@ -97,9 +97,10 @@ impl<Kind> OpenSession<Kind> {
     }
 
     /// Runs an upload, which may take as long as it makes progress. Each of its steps must have its own time limit.
-    pub(crate) async fn run_upload<F>(&self, upload: impl FnOnce(Arc<Inner<Kind>>) -> F) -> Result<(), CreateError>
+    pub(crate) async fn run_upload<T, F>(&self, upload: impl FnOnce(Arc<Inner<Kind>>) -> F) -> Result<T, CreateError>
     where
-        F: Future<Output = Result<(), CreateError>> + Send + 'static,
+        T: Send + 'static,
+        F: Future<Output = Result<T, CreateError>> + Send + 'static,
     {
         let ran = self.run("an upload", Duration::MAX, |inner| upload(inner).map(Ok)).await;
         ran.map_err(|error| CreateError { may_exist: !matches!(error, RemoteError::NotSent { .. }), error })?

@@ -76,6 +76,11 @@ pub(crate) trait Transport: Lifecycle {
     /// existing name.
     async fn create(&self, name: &str, file: NewFile) -> Result<(), CreateError>;
 
+    /// Like [`Self::create`]. It also returns the closed file, if the server has shown it in the same round trip.
+    async fn create_and_stat(&self, name: &str, file: NewFile) -> Result<Option<Entry>, CreateError> {
+        self.create(name, file).await.map(|()| None)
+    }
+
     /// Creates a file in the way that those above [`Capabilities::parts_above`] take, whatever its size.
     async fn create_in_parts(&self, name: &str, file: NewFile) -> Result<(), CreateError> {
         self.create(name, file).await
@@ -117,6 +122,11 @@ pub(crate) trait Transport: Lifecycle {
     /// Gives a file a second name, which must be free.
     async fn hardlink(&self, _from: &str, _to: &str) -> Result<(), RemoteError> {
         Err(not_offered(self.capabilities().hard_links))
+    }
+
+    /// Like [`Self::hardlink`]. It also returns the file under its new name, if the server has shown it in the same round trip.
+    async fn hardlink_and_stat(&self, from: &str, to: &str) -> Result<Option<Entry>, RemoteError> {
+        self.hardlink(from, to).await.map(|()| None)
     }
 
     /// Renames a file, and replaces an existing target.

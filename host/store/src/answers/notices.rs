@@ -9,7 +9,7 @@ use waybill_rules::answers::AnswerResult;
 use super::read::VerdictSubject;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
-use crate::database::statement::run;
+use crate::database::statement::run_by_index;
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct AnswerNotice {
@@ -51,5 +51,5 @@ pub async fn list(
         i64::from(skip),
         i64::from(most)
     );
-    Ok(run!(pool, "answer_notices", query.fetch_all)?.into_iter().map(|Json(notice)| notice).collect())
+    Ok(run_by_index!(pool, "answer_notices", query.fetch_all)?.into_iter().map(|Json(notice)| notice).collect())
 }

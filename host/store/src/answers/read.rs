@@ -12,7 +12,7 @@ use waybill_rules::policy::Upload;
 use super::summaries::Silence;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
-use crate::database::statement::run;
+use crate::database::statement::{run, run_by_index};
 use crate::database::timestamp::Timestamp;
 
 /// A file that was fetched from a partner, or what a person has added in its place.
@@ -255,7 +255,7 @@ pub enum VerdictSubject {
 /// What the answers have not accepted of these jobs, in the order in which they say it.
 pub async fn not_accepted(pool: &Pool, jobs: &[Uuid], skip: u32, most: u16) -> Result<Vec<RowVerdict>, StoreError> {
     let query = sqlx::query_file_scalar!("src/answers/not_accepted.sql", jobs, i64::from(skip), i64::from(most));
-    Ok(run!(pool, "rows_not_accepted", query.fetch_all)?.into_iter().map(|Json(row)| row).collect())
+    Ok(run_by_index!(pool, "rows_not_accepted", query.fetch_all)?.into_iter().map(|Json(row)| row).collect())
 }
 
 /// What the partner has said of one row in one file.

@@ -1,8 +1,7 @@
 //! Records what a reader finds in a fetched answer. Nothing of a reading counts before [`finish`] has committed.
 
-use serde::Serialize;
 use uuid::Uuid;
-use waybill_rules::answers::{AnswerResult, AnswerRules, TieBy};
+use waybill_rules::answers::AnswerRules;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::policy::Upload;
 
@@ -69,42 +68,39 @@ pub async fn begin(pool: &Pool, answer: Uuid, rules: &AnswerRules) -> Result<Opt
     Ok(run!(pool, ACT, query.fetch_one)?.then_some(Reading { answer, token }))
 }
 
-/// A finding in the form that `add_findings` takes.
-#[derive(Debug, Serialize)]
+/// A finding in the form that `store_findings` takes.
+#[derive(Debug, sqlx::Type)]
+#[sqlx(type_name = "finding")]
 pub struct RecordedFinding {
     /// Its place in the answer.
     pub number: i32,
     /// The word that names the delivery.
     pub quote: Option<String>,
     /// What that word is, if it comes from the answer's name.
-    pub quoted_as: Option<TieBy>,
+    pub quoted_as: Option<String>,
     /// `file`, `row`, `line`, `group`, `count` or `total`. A line is a row that cannot lead to its file.
-    pub subject: &'static str,
+    pub subject: String,
     /// The digest of what names the row or the group.
     pub digest: Option<Uuid>,
     pub words: Option<Vec<String>>,
     /// The number of rows of a count or a total.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub counted: Option<u64>,
-    pub result: AnswerResult,
+    pub counted: Option<i64>,
+    pub result: String,
     pub code: String,
     pub reason: Option<String>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_notice: bool,
 }
 
 /// Adds findings with consecutive numbers, and ties them. False if another reading has begun.
 pub async fn add_findings(pool: &Pool, reading: Reading, findings: &[RecordedFinding]) -> Result<bool, StoreError> {
-    const ACT: &str = "add_findings";
-    let findings = serde_json::to_string(findings).map_err(|error| StoreError::unreadable(ACT, error))?;
     let query = sqlx::query_scalar!(
         r#"-- store::add_findings
-           SELECT add_findings($1, $2, $3::text::jsonb) AS "added!""#,
+           SELECT store_findings($1, $2, $3) AS "added!""#,
         reading.answer,
         reading.token,
-        findings
+        findings as _
     );
-    run!(pool, ACT, query.fetch_one)
+    run!(pool, "add_findings", query.fetch_one)
 }
 
 /// Says that the findings which follow are from another report of the same archive.

@@ -60,14 +60,18 @@ impl LoginTurn {
         let (ticket, began) =
             (Ticket { pool: pool.clone(), destination, holder: Uuid::new_v4(), credentials }, Instant::now());
         loop {
-            match ticket.take().await? {
+            // It exists before the statement, so that a caller who stops waiting leaves no turn behind.
+            let renewals = Some(AbortOnDropHandle::new(tokio::spawn(ticket.clone().keep())));
+            let mut turn = Self { ticket: ticket.clone(), renewals };
+            let answer = ticket.take().await?;
+            if !answer.admitted {
+                turn.renewals = None;
+            }
+            match answer {
                 TurnAnswer { refused: Some(refusal), refused_for, .. } => {
                     return Ok(LoginAdmission::Refused { refusal, other_destination: refused_for });
                 }
-                TurnAnswer { admitted: true, .. } => {
-                    let renewals = Some(AbortOnDropHandle::new(tokio::spawn(ticket.clone().keep())));
-                    return Ok(LoginAdmission::Admitted(Self { ticket, renewals }));
-                }
+                TurnAnswer { admitted: true, .. } => return Ok(LoginAdmission::Admitted(turn)),
                 TurnAnswer { .. } if began.elapsed() >= within => return Ok(LoginAdmission::TimedOut),
                 TurnAnswer { .. } => tokio::time::sleep(ASK_AGAIN).await,
             }

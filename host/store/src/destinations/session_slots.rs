@@ -1,8 +1,10 @@
 //! Slots at a server that limits its sessions. A claim takes the slot for its attempt. Looks and server checks queue
 //! for one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
@@ -20,57 +22,80 @@ const OTHERS_WITHIN: Duration = Duration::from_secs(5);
 
 /// The right to one session. It is renewed while this lives, and given back when this is dropped: close the session first.
 pub struct SessionSlot {
-    pool: Pool,
-    holder: Uuid,
+    /// `None` if the server does not limit its sessions, or the slot was given back.
+    ticket: Option<Ticket>,
     renewals: Option<AbortOnDropHandle<()>>,
+}
+
+#[derive(Clone)]
+struct Ticket {
+    pool: Pool,
+    destination: Uuid,
+    holder: Uuid,
+    /// Lets the statements about one slot run one after the other. Otherwise a late one could take the slot again.
+    turn: Arc<Mutex<()>>,
 }
 
 impl SessionSlot {
     /// Keeps the slot that this holder has taken.
     pub fn keep(pool: &Pool, destination: Uuid, holder: Uuid, lease: Duration) -> Self {
-        let own = pool.clone();
-        let renewals = tokio::spawn(async move {
-            loop {
-                tokio::time::sleep(lease / 3).await;
-                if let Err(error) = take(&own, destination, holder, lease).await {
-                    tracing::warn!(%destination, %error, "a session's slot was not renewed");
-                }
-            }
-        });
-        Self { pool: pool.clone(), holder, renewals: Some(AbortOnDropHandle::new(renewals)) }
+        let ticket = Ticket { pool: pool.clone(), destination, holder, turn: Arc::default() };
+        Self { renewals: Some(ticket.renew(lease)), ticket: Some(ticket) }
     }
 
     /// Waits for a turn, ahead of all later claims. `None`: it did not come in time.
     pub async fn wait(pool: &Pool, destination: Uuid, within: Duration) -> Result<Option<Self>, StoreError> {
-        let (holder, began) = (Uuid::new_v4(), Instant::now());
-        let Some(mut admitted) = take(pool, destination, holder, LEASE).await? else {
-            return Ok(Some(Self { pool: pool.clone(), holder, renewals: None }));
+        let ticket = Ticket { pool: pool.clone(), destination, holder: Uuid::new_v4(), turn: Arc::default() };
+        // It exists before the first statement, so that a caller who stops waiting leaves no slot behind.
+        let mut slot = Self { renewals: Some(ticket.renew(LEASE)), ticket: Some(ticket.clone()) };
+        let began = Instant::now();
+        let Some(mut admitted) = ticket.take(LEASE).await? else {
+            (slot.ticket, slot.renewals) = (None, None);
+            return Ok(Some(slot));
         };
-        let slot = Self::keep(pool, destination, holder, LEASE);
         while !admitted && began.elapsed() < within {
             tokio::time::sleep(ASK_AGAIN).await;
-            admitted = take(pool, destination, holder, LEASE).await?.unwrap_or(true);
+            admitted = ticket.take(LEASE).await?.unwrap_or(true);
         }
         Ok(admitted.then_some(slot))
     }
 
     /// True if the server limits its sessions, so that none may be kept after the slot is given back.
     pub fn is_limited(&self) -> bool {
-        self.renewals.is_some()
+        self.ticket.is_some()
+    }
+
+    /// Ends the renewals, and keeps the slot for an idle session for this long. After `false`, it must be given back.
+    pub async fn keep_idle(&mut self, lease: Duration) -> bool {
+        self.renewals = None;
+        let Some(ticket) = &self.ticket else { return false };
+        ticket.pass(ticket.holder, lease).await
+    }
+
+    /// Gives an idle slot to an attempt, whose claim then needs no other. After `false`, it must be given back.
+    pub async fn pass_to(&mut self, attempt: Uuid, lease: Duration) -> bool {
+        let Some(ticket) = &mut self.ticket else { return false };
+        let is_passed = ticket.pass(attempt, lease).await;
+        if is_passed {
+            ticket.holder = attempt;
+            self.renewals = Some(ticket.renew(lease));
+        }
+        is_passed
     }
 
     /// Gives the slot back, and waits until that has committed.
     pub async fn release(mut self) {
-        if self.renewals.take().is_some() {
-            release(self.pool.clone(), self.holder).await;
+        self.renewals = None;
+        if let Some(ticket) = self.ticket.take() {
+            ticket.release().await;
         }
     }
 }
 
 impl Drop for SessionSlot {
     fn drop(&mut self) {
-        if self.renewals.take().is_some() {
-            self.pool.writes().spawn(release(self.pool.clone(), self.holder));
+        if let Some(ticket) = self.ticket.take() {
+            ticket.pool.clone().writes().spawn(ticket.release());
         }
     }
 }
@@ -110,25 +135,62 @@ pub async fn blame_other_session(pool: &Pool, login: &RefusedLogin<'_>) -> Resul
     }
 }
 
-async fn take(pool: &Pool, destination: Uuid, holder: Uuid, lease: Duration) -> Result<Option<bool>, StoreError> {
-    let query = sqlx::query_scalar!(
-        "-- store::take_session_slot
-        SELECT take_session_slot($1, $2, $3, true)",
-        destination,
-        holder,
-        lease.as_secs_f64()
-    );
-    run!(pool, "take_session_slot", query.fetch_one)
-}
+impl Ticket {
+    /// The statement runs to its end even if the caller stops waiting.
+    async fn take(&self, lease: Duration) -> Result<Option<bool>, StoreError> {
+        const ACT: &str = "take_session_slot";
+        let (turn, Self { pool, destination, holder, .. }) = (Arc::clone(&self.turn).lock_owned().await, self.clone());
+        let taking = self.pool.writes().spawn(async move {
+            let _turn = turn;
+            let query = sqlx::query_scalar!(
+                "-- store::take_session_slot
+                 SELECT take_session_slot($1, $2, $3, true)",
+                destination,
+                holder,
+                lease.as_secs_f64()
+            );
+            run!(pool, ACT, query.fetch_one)
+        });
+        taking.await.map_err(|error| StoreError::unreadable(ACT, error))?
+    }
 
-async fn release(pool: Pool, holder: Uuid) {
-    tokio::time::sleep(AFTER_CLOSE).await;
-    let query = sqlx::query!(
-        "-- store::release_session_slot
-        DELETE FROM session_slots WHERE holder = $1",
-        holder
-    );
-    if let Err(error) = async { run!(pool, "release_session_slot", query.execute) }.await {
-        tracing::warn!(%error, "a session's slot stays taken until it expires");
+    fn renew(&self, lease: Duration) -> AbortOnDropHandle<()> {
+        let ticket = self.clone();
+        AbortOnDropHandle::new(tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(lease / 3).await;
+                if let Err(error) = ticket.take(lease).await {
+                    tracing::warn!(destination = %ticket.destination, %error, "a session's slot was not renewed");
+                }
+            }
+        }))
+    }
+
+    async fn pass(&self, successor: Uuid, lease: Duration) -> bool {
+        let _turn = self.turn.lock().await;
+        let query = sqlx::query_scalar!(
+            "-- store::pass_session_slot
+             SELECT pass_session_slot($1, $2, $3, $4)",
+            self.destination,
+            self.holder,
+            successor,
+            lease.as_secs_f64()
+        );
+        let passed = async { run!(self.pool, "pass_session_slot", query.fetch_one) }.await;
+        let passed = passed.inspect_err(|error| tracing::warn!(%error, "a session's slot was not kept"));
+        matches!(passed, Ok(Some(true)))
+    }
+
+    async fn release(self) {
+        tokio::time::sleep(AFTER_CLOSE).await;
+        let _turn = self.turn.lock().await;
+        let query = sqlx::query!(
+            "-- store::release_session_slot
+             DELETE FROM session_slots WHERE holder = $1",
+            self.holder
+        );
+        if let Err(error) = async { run!(self.pool, "release_session_slot", query.execute) }.await {
+            tracing::warn!(%error, "a session's slot stays taken until it expires");
+        }
     }
 }

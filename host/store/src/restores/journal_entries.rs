@@ -2,6 +2,7 @@
 //!
 //! A pool without a witness has no journal, and then nothing is written.
 
+use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::value::RawValue;
 use sqlx::types::Json;
 use uuid::Uuid;
@@ -20,7 +21,9 @@ pub async fn journal_rows(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<(), S
            SELECT part AS "name!", batch, chunk FROM journal_row_parts($1)"#,
         job
     );
-    for part in run!(pool, "journal_row_parts", parts.fetch_all)? {
+    let parts = futures::stream::iter(run!(pool, "journal_row_parts", parts.fetch_all)?).map(Ok);
+    // The database composes one part while the other is flushed.
+    let written = parts.try_for_each_concurrent(2, |part| async move {
         let query = sqlx::query_scalar!(
             r#"-- store::journal_rows
                SELECT journal_rows($1, $2, $3) AS "rows!""#,
@@ -29,9 +32,9 @@ pub async fn journal_rows(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<(), S
             part.chunk
         );
         let rows = run!(pool, "journal_rows", query.fetch_one)?;
-        witness.journal.append(&[line(job, attempt, &part.name, rows)?]).await?;
-    }
-    Ok(())
+        witness.journal.append(&[line(job, attempt, &part.name, rows)?]).await
+    });
+    written.await
 }
 
 /// Nothing may be published unless this succeeds.

@@ -7,7 +7,7 @@ use waybill_rules::rows::{RowsWait, SendRule};
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
-use crate::database::statement::run;
+use crate::database::statement::{run, run_by_index};
 use crate::database::timestamp::Timestamp;
 
 /// The record of one query of a destination.
@@ -123,5 +123,6 @@ pub async fn entries(pool: &Pool, keys: &[Uuid]) -> Result<Vec<RowEntry>, StoreE
            LEFT JOIN decision AS release ON release.id = entry.released_by"#,
         keys
     );
-    serde_json::from_value(run!(pool, ACT, query.fetch_one)?).map_err(|error| StoreError::unreadable(ACT, error))
+    serde_json::from_value(run_by_index!(pool, ACT, query.fetch_one)?)
+        .map_err(|error| StoreError::unreadable(ACT, error))
 }

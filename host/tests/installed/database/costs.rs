@@ -64,8 +64,10 @@ async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_an
     let logins = requests.iter().map(|(connection, _)| connection).collect::<BTreeSet<_>>().len();
     assert!(logins <= 2 * 8, "{logins} logins");
     let stats = requests.iter().filter(|(_, action)| *action == Action::Stat).count();
-    // A login looks at the directory.
-    assert_eq!((requests.len() - logins, stats - logins), (20 * JOBS, 9 * JOBS));
+    let pings = requests.iter().filter(|(_, action)| *action == Action::RealPath).count();
+    // A login resolves the directory and looks at it. tests/suite/delivery/pipelined.rs has the requests that OpenSSH gets.
+    assert_eq!((requests.len() - pings - logins, stats - logins), (18 * JOBS, 8 * JOBS));
+    assert!(pings < JOBS, "each job has pinged its session");
 
     // A plan that was made for empty tables must not read the whole backlog for each job. A session reports when it ends.
     host.stop();

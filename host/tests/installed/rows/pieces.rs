@@ -1,5 +1,7 @@
 //! A warehouse gets one file for each order.
 
+use std::collections::BTreeSet;
+
 use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
@@ -28,6 +30,20 @@ fn arrivals<const N: usize>(acme: &SftpPartner, orders: [u32; N]) -> [usize; N] 
 fn only_problem(acme: &SftpPartner, run: &str) -> String {
     let shown = acme.ok(&format!("waybill job show {run} --json")).json();
     shown["pieces"]["problems"][0]["delivery_key"].as_str().unwrap().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_pieces_of_a_run_share_their_login() -> anyhow::Result<()> {
+    let acme = warehouse().await?;
+    sql(&acme, "INSERT INTO source.payments SELECT generate_series(4, 12)");
+    let _host = acme.host().await?;
+    let before = acme.server.log().len();
+    acme.ok(&format!("{RUN} mon"));
+    assert_eq!(arrivals(&acme, [1, 2, 12]), [1; 3]);
+    let logins: BTreeSet<_> = acme.server.log().iter().skip(before).map(|logged| logged.connection).collect();
+    // A busy machine can leave the session idle for too long.
+    assert!(logins.len() <= 6, "{} logins for 12 pieces", logins.len());
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -4,7 +4,7 @@
 //! linker refuses the mismatch when a component is prepared.
 
 use wasmtime::StoreContextMut;
-use wasmtime::component::{Linker, Resource, ResourceType};
+use wasmtime::component::{Linker, Resource, ResourceType, WasmList};
 use waybill_remote::{Reader, Writer};
 
 use super::State;
@@ -60,7 +60,16 @@ fn builder(linker: &mut Linker<State>, name: impl Fn(&str) -> String) -> wasmtim
     link_input(linker, &name("input"))?;
     let mut instance = linker.instance(&name("output"))?;
     resource!(instance, "file", OutputFile, output::HostFile::drop);
-    function!(instance, "[method]file.write", output::HostFile::write, file: Resource<OutputFile>, bytes: Vec<u8>);
+    // As a `Vec`, the list would be copied byte by byte.
+    instance.func_wrap_async(
+        "[method]file.write",
+        |mut store: StoreContextMut<'_, State>, (file, list): (Resource<OutputFile>, WasmList<u8>)| {
+            let bytes = list.as_le_slice(&store).to_vec();
+            Box::new(
+                async move { output::HostFile::write(store.data_mut(), file, bytes).await.map(|answer| (answer,)) },
+            )
+        },
+    )?;
     function!(instance, "[method]file.reference", output::HostFile::reference, file: Resource<OutputFile>, word: String);
     function!(
         instance, "[method]file.label-rows", output::HostFile::label_rows,

@@ -1,7 +1,7 @@
-//! Compresses a file with gzip on several processors.
+//! Compresses a file for gzip or ZIP on several processors.
 //!
 //! The content is cut into blocks of a fixed size. Each is compressed by itself, with the end of the one before it as its
-//! dictionary, and ends at a whole byte. So the result is one ordinary gzip member (RFC 1952), and its bytes do not depend on
+//! dictionary, and ends at a whole byte. So the result is one ordinary stream (RFC 1951), and its bytes do not depend on
 //! the number of processors.
 
 use std::io::{self, Cursor, Read};
@@ -10,7 +10,7 @@ use std::thread;
 use flate2::{Compress, Compression, Crc, FlushCompress, Status};
 
 /// It has no time or system, so that equal content gives equal bytes.
-const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
+const GZIP_HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
 /// It takes a quarter less time than gzip's default of 6, and the file is at most a few percent larger.
 const LEVEL: Compression = Compression::new(5);
 const BLOCK_BYTES: usize = 256 << 10;
@@ -19,9 +19,10 @@ const WINDOW_BYTES: usize = 32 << 10;
 /// Each takes about 1 MiB of memory.
 const MOST_THREADS: usize = 4;
 
-/// Reads as the gzip file of its content.
-pub(crate) struct Gzip<R> {
+/// Reads as the compressed form of its content.
+pub(crate) struct Deflate<R> {
     content: R,
+    is_gzip: bool,
     threads: usize,
     checksum: Crc,
     /// The end of what has been compressed, followed by the blocks that are being compressed.
@@ -35,14 +36,22 @@ struct Block<'a> {
     text: &'a [u8],
 }
 
-impl<R: Read> Gzip<R> {
+impl<R: Read> Deflate<R> {
+    /// The bare stream, as an entry of a ZIP archive has it.
     pub fn new(content: R) -> Self {
-        Self::with_threads(content, thread::available_parallelism().map_or(1, |count| count.get().min(MOST_THREADS)))
+        let threads = thread::available_parallelism().map_or(1, |count| count.get().min(MOST_THREADS));
+        let (checksum, ready) = (Crc::new(), Cursor::default());
+        Self { content, is_gzip: false, threads, checksum, text: Vec::new(), ready, has_ended: false }
     }
 
-    fn with_threads(content: R, threads: usize) -> Self {
-        let ready = Cursor::new(HEADER.to_vec());
-        Self { content, threads, checksum: Crc::new(), text: Vec::new(), ready, has_ended: false }
+    /// The stream as one gzip member (RFC 1952).
+    pub fn gzip(content: R) -> Self {
+        Self { is_gzip: true, ready: Cursor::new(GZIP_HEADER.to_vec()), ..Self::new(content) }
+    }
+
+    /// The CRC-32 and the length of the content that has been read.
+    pub const fn checksum(&self) -> &Crc {
+        &self.checksum
     }
 
     /// Compresses a block for each thread.
@@ -59,14 +68,14 @@ impl<R: Read> Gzip<R> {
             Block { dictionary, text: rest.get(..BLOCK_BYTES).unwrap_or(rest) }
         });
         let mut compressed = compress_all(blocks)?;
-        if self.has_ended {
+        if self.has_ended && self.is_gzip {
             compressed.extend([self.checksum.sum(), self.checksum.amount()].into_iter().flat_map(u32::to_le_bytes));
         }
         Ok(compressed)
     }
 }
 
-impl<R: Read> Read for Gzip<R> {
+impl<R: Read> Read for Deflate<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self.ready.read(buffer)? {
             0 if !self.has_ended && !buffer.is_empty() => {
@@ -128,7 +137,7 @@ mod tests {
         for length in [0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 1, 2 * BLOCK_BYTES, text.len()] {
             let [one, two, three] = [1, 2, 3].map(|threads| {
                 let mut file = Vec::new();
-                Gzip::with_threads(&text[..length], threads).read_to_end(&mut file).unwrap();
+                Deflate { threads, ..Deflate::gzip(&text[..length]) }.read_to_end(&mut file).unwrap();
                 file
             });
             assert!(one == two && one == three, "{length}");

@@ -1,0 +1,55 @@
+-- What the other subjects check before a job changes, and what they do afterwards.
+--
+-- These two triggers choose among them, because PostgreSQL parses and plans the WHEN of every trigger anew for each statement.
+
+CREATE FUNCTION guard_delivery() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    IF OLD.status = 'Running' AND NEW.status = 'Delivering' THEN
+        PERFORM guard_kept_file(NEW);
+        PERFORM guard_rows(NEW);
+    END IF;
+    IF (NEW.status = 'Failed' AND OLD.status IN ('Completed', 'OutcomeUnknown'))
+       OR (NEW.replaces_job_id IS NOT NULL AND OLD.publish_intended_at IS NULL AND NEW.publish_intended_at IS NOT NULL) THEN
+        IF is_partly_accepted(NEW) THEN
+            RETURN NULL;
+        END IF;
+    END IF;
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION guard_delivery IS 'Refuses cutoff 2 for a file that must not leave, and skips a change by which the partner would get accepted rows again.';
+
+CREATE TRIGGER guard_delivery BEFORE UPDATE OF status, publish_intended_at ON export_jobs FOR EACH ROW EXECUTE FUNCTION guard_delivery();
+
+CREATE FUNCTION follow_job() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    has_new_status boolean := NEW.status <> OLD.status;
+    is_edited boolean := NEW.version <> OLD.version;
+    is_in_attempt boolean := NEW.status IN ('Running', 'Delivering');
+BEGIN
+    IF has_new_status THEN
+        IF NOT is_in_attempt THEN
+            PERFORM advance_set(OLD, NEW);
+        END IF;
+        PERFORM announce_state(NEW);
+    END IF;
+    IF is_edited AND NEW.purged_at IS NULL THEN
+        PERFORM discard_kept_file(OLD, NEW);
+    END IF;
+    IF is_edited OR (has_new_status AND NOT is_in_attempt AND NEW.status <> 'Queued') THEN
+        PERFORM end_name_wait(NEW);
+    END IF;
+    IF (has_new_status AND NEW.status NOT IN ('Queued', 'Delivering')) OR NEW.destination_id <> OLD.destination_id THEN
+        PERFORM keep_order(OLD, NEW);
+    END IF;
+    IF OLD.status = 'Running' AND NEW.status = 'Delivering' THEN
+        PERFORM quote_job(NEW);
+    ELSIF has_new_status AND (OLD.status IN ('Completed', 'Failed', 'OutcomeUnknown') OR NEW.failure_reason = 'OriginalDelivered') THEN
+        PERFORM reopen_rows(NEW.tenant_id, NEW.destination_id, NEW.delivery_key);
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION follow_job IS 'Does what follows from a job''s new status, or from an edit.';
+
+CREATE TRIGGER follow_job AFTER UPDATE OF status, version, destination_id ON export_jobs FOR EACH ROW EXECUTE FUNCTION follow_job();

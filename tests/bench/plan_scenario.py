@@ -1,0 +1,244 @@
+"""What happens to rows and answers in the check of plans. Each story yields the name of a step, and then takes it."""
+
+from collections.abc import Callable, Iterator
+
+from plan_partners import READER, TEMPLATE, WHOLE_FILE, Partner, Terms, decide, key_file, waybill
+from servers import until
+
+Story = Callable[[Partner], Iterator[str]]
+PIECE_ROWS = 100
+
+
+def owed_rows(partner: Partner) -> Iterator[str]:
+    size, name, sends_changes = partner.size, partner.name, partner.terms.send == "changes"
+    yield "the first export"
+    first = partner.add()
+    partner.export(size)
+
+    yield "an export of old, changed and new rows"
+    keys = partner.add()
+    partner.change(first[::2])
+    waybill("partner", "preview", name)
+    second = partner.export(size + len(first[::2]) * sends_changes)
+    partner.look_at(second, first)
+    waybill("row", "find", first[0], "--destination", name)
+
+    yield "a file that fails"
+    keys = partner.add()
+    partner.change(first[::2])
+    partner.occupy_next_name()
+    failed = partner.export(size + len(first[::2]) * sends_changes, "Failed")
+    partner.look_at(failed, keys)
+
+    yield "its rows return, and half of them are gone from the source"
+    partner.withdraw(keys[::2])
+    partner.export(len(keys[1::2]) + len(first[::2]) * sends_changes)
+    partner.look_at(failed, keys)
+    waybill("partner", "show", name)
+
+    yield "those are written off"
+    decide("job", "give-up", failed, "--rows", "written-off")
+    decide("row", "skip", name, "--keys", key_file(keys[::2]))
+
+    yield "a balance finds late rows"
+    keys = partner.add(days_ago=10)
+    waybill("partner", "balance", name, "--back", "90d", ends=(0, 4))
+    partner.look_at(second, keys)
+
+    yield "half of them are released, and the others written off"
+    decide("row", "resend", name, "--keys", key_file(keys[::2]))
+    decide("partner", "balance", name, "--write-off")
+    partner.export(len(keys[::2]))
+
+    yield "rows are skipped by their keys and by the query"
+    keys = partner.add()
+    decide("row", "skip", name, "--keys", key_file(keys[::2]))
+    decide("row", "skip", name)
+
+    yield "the rows of a file are released"
+    decide("row", "resend", "--job", second)
+    partner.export(size + len(first[::2]) * sends_changes)
+
+
+def waiting_files(partner: Partner) -> Iterator[str]:
+    yield "a file waits for its approval, and another is built"
+    keys = partner.add()
+    first = partner.export(partner.size, "Queued")
+    later = partner.add()
+    partner.change(keys[::2])
+    second = partner.export(partner.size, "Queued")
+    partner.look_at(first, keys)
+
+    yield "its rows are held"
+    decide("job", "give-up", first, "--rows", "held")
+    partner.look_at(first, keys)
+    partner.change(keys[::2])
+    waybill("partner", "preview", partner.name)
+    partner.export(len(keys[::2]), "Queued")
+
+    yield "they are owed again, and rows of the other file are skipped"
+    decide("job", "give-up", first, "--rows", "owed")
+    decide("row", "skip", partner.name, "--keys", key_file(later[::2]))
+    partner.look_at(second, later)
+
+
+def kept_files(partner: Partner) -> Iterator[str]:
+    yield "a kept file is sent again after some of its rows were released"
+    keys = partner.add()
+    first = partner.export(partner.size)
+    decide("row", "resend", partner.name, "--keys", key_file(keys[::2]))
+    partner.export(len(keys[::2]))
+    decide("job", "resend", first, "--name", f"{first}-copy.csv")
+    partner.wait_for(f"{first}/resend-1", "Completed")
+    partner.look_at(first, keys)
+
+
+def unknown_outcomes(partner: Partner) -> Iterator[str]:
+    evidence = ("--evidence", "a call")
+    yield "an unknown outcome is settled as not delivered"
+    keys = partner.add()
+    first = partner.export(partner.size, "OutcomeUnknown")
+    partner.look_at(first, keys)
+    decide("job", "settle", first, "--outcome", "not-delivered", *evidence)
+    second = partner.export(partner.size, "OutcomeUnknown")
+    decide("job", "settle", second, "--outcome", "delivered", *evidence)
+
+    yield "a correction shows that its rows have arrived twice"
+    decide("job", "settle", first, "--anyway", "--outcome", "delivered", *evidence)
+    partner.look_at(second, keys)
+
+    yield "a correction stops a kept file with the same rows"
+    partner.add()
+    first = partner.export(partner.size, "OutcomeUnknown")
+    decide("job", "settle", first, "--outcome", "not-delivered", *evidence)
+    partner.occupy_next_name()
+    second = partner.export(partner.size, "Failed")
+    decide("job", "settle", first, "--anyway", "--outcome", "delivered", *evidence)
+    partner.look_at(second)
+
+
+def bad_rows(partner: Partner) -> Iterator[str]:
+    yield "the builder fails on some rows, and `max_rows` leaves others owed"
+    keys = partner.add()
+    bad = keys[: partner.size // 2 : 20]
+    partner.change(bad, by=-100)
+    first = partner.export(None)
+    partner.look_at(first, keys)
+
+    yield "they are corrected"
+    partner.change(bad, by=100)
+    partner.export(partner.size // 2)
+    partner.look_at(first, keys)
+
+
+def answers(prefix: str) -> Story:
+    """The partner quotes each key after this prefix."""
+
+    def story(partner: Partner) -> Iterator[str]:
+        def results(keys: range, *words: str) -> dict[str, str]:
+            return {f"{prefix}{key}": words[place % len(words)] for place, key in enumerate(keys)}
+
+        yield "an answer lists every row, and refuses a quarter"
+        keys = partner.add()
+        first = partner.export(partner.size)
+        answer = partner.answer(f"status-{first}.1", results(keys, "refused", "ok", "changed", "ok"))
+
+        yield "a person reads it"
+        waybill("job", "answers", first)
+        waybill("answer", "show", answer)
+        waybill("row", "find", f"{prefix}{keys[0]}", "--destination", partner.name)
+        partner.look_at(first, keys[::3])
+        waybill("partner", "statement", partner.name)
+        decide("answer", "dismiss", answer, "--and-earlier")
+
+        yield "the refused rows are retried, and the partner accepts half of them after all"
+        decide("job", "retry", first)
+        partner.answer(f"status-{first}.2", results(keys[::8], "ok"))
+        waybill("job", "answers", first)
+        keys, due = partner.add(), len(keys[4::8])
+        second = partner.export(partner.size + due)
+
+        yield "rows come back, and change at the source"
+        partner.answer(f"return-{second}.1", results(keys[::4], "refused"))
+        partner.change(keys[::4])
+        waybill("partner", "preview", partner.name)
+        partner.export(0, "Rejected")
+        waybill("partner", "balance", partner.name, "--back", "90d", ends=(0, 4))
+
+        yield "they are written off, and further returns are retried"
+        decide("job", "give-up", second, "--rows", "written-off")
+        partner.answer(f"return-{second}.2", results(keys[1::4], "refused"))
+        decide("job", "retry", second)
+        partner.export(len(keys[1::4]))
+
+    return story
+
+
+def answers_by_hand(partner: Partner) -> Iterator[str]:
+    yield "a person records refusals"
+    keys = partner.add()
+    first = partner.export(partner.size)
+    decide("answer", "add", "--job", first, "--result", "partly-accepted", "--keys", key_file(keys[::4]))
+
+    yield "a person ties an answer that fits no job"
+    keys = partner.add()
+    second = partner.export(partner.size)
+    results = {str(key): "ok" if key % 4 else "refused" for key in keys}
+    decide("answer", "tie", partner.answer(f"status-{second}x.1", results, is_tied=False), "--job", second)
+
+    yield "the partner refuses a whole file, whose rows are released"
+    keys = partner.add()
+    third = partner.export(partner.size)
+    partner.answer(f"status-{third}.1", {str(key): "refused" for key in keys})
+    contradicted = "SELECT true FROM events WHERE type = 'job.contradicted' AND detail ->> 'delivery_key' = %s"
+    until("the look at the refusal", lambda: partner.rig.sql(contradicted, third))
+    decide("row", "resend", "--job", third)
+    partner.look_at(third)
+
+
+def pieces(partner: Partner) -> Iterator[str]:
+    yield "a run"
+    keys = partner.add()
+    partner.look_at(partner.export(None), keys)
+
+    yield "a run of released rows, whose first piece fails"
+    decide("row", "resend", partner.name, "--keys", key_file(keys[::2]))
+    partner.occupy_next_name("-p1")
+    run = partner.export(None, "Queued")
+    ended = "SELECT count(*) FROM export_jobs WHERE delivery_key LIKE %s AND status IN ('Completed', 'Failed')"
+    until("the pieces", lambda: partner.rig.sql(ended, f"{run}-p%") == len(keys[::2][::PIECE_ROWS]))
+    partner.look_at(run)
+
+    yield "the piece is given up, and the next run takes its rows"
+    decide("job", "give-up", f"{run}-p1", "--rows", "owed")
+    partner.wait_for(run, "Rejected")
+    partner.look_at(run, keys)
+    partner.export(None)
+
+
+def readers(name: str, terms: str = "") -> str:
+    return READER.format(name=f"answers/status-{name}", terms=terms) + READER.format(
+        name=f"answers/return-{name}", terms=f'{terms}\nreturns = true\nsilence = "accepted"'
+    )
+
+
+BY_LABEL = WHOLE_FILE + TEMPLATE + readers("*", 'rows_by = "label"')
+UNSEEN = "limits.read_back_mib = 0\n" + WHOLE_FILE
+KEEP_FILES = 'keep_files = "1d"'
+IN_PIECES = f'[[member]]\nname = "{{key}}.csv"\nquery = "rows"\npieces = {{ rows = {PIECE_ROWS} }}\n'
+STORIES: dict[str, tuple[Story, Terms]] = {
+    "once": (owed_rows, Terms()),
+    "changes": (owed_rows, Terms(send="changes")),
+    "waiting": (waiting_files, Terms(send="changes", rules="approval = true")),
+    "kept": (kept_files, Terms(send="changes", rules=KEEP_FILES)),
+    "unknown": (unknown_outcomes, Terms(is_proof=False, manifest=UNSEEN, rules=KEEP_FILES)),
+    "bad": (
+        bad_rows,
+        Terms(builder="template", manifest=WHOLE_FILE + TEMPLATE, query='bad_rows = "hold"\nmax_rows = {half}'),
+    ),
+    "by-key": (answers(""), Terms(send="changes", manifest=WHOLE_FILE + readers("{key}.*"))),
+    "by-rows": (answers(""), Terms(manifest=WHOLE_FILE + readers("*"))),
+    "by-labels": (answers("L"), Terms(builder="template", manifest=BY_LABEL)),
+    "by-hand": (answers_by_hand, Terms(manifest=WHOLE_FILE + readers("{key}.*"))),
+    "pieces": (pieces, Terms(manifest=IN_PIECES)),
+}
