@@ -7561,6 +7561,7 @@ REVOKE ALL ON FUNCTION journals_since(backup timestamp with time zone) FROM PUBL
 -- Adds up what the answers say of a job, and announces a change.
 CREATE FUNCTION public.judge_answers(of_job uuid) RETURNS void
     LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
     AS $$
 DECLARE
     job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = of_job);
@@ -11013,6 +11014,7 @@ END $$;
 -- Lets an answer count for the jobs that it is tied to, and notes whether it needs a person.
 CREATE FUNCTION public.settle_answer(of_answer uuid) RETURNS void
     LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
     AS $$
 BEGIN
     UPDATE public.answers SET notices = words FROM public.notices_in_words(of_answer) AS words WHERE id = of_answer AND words IS NOT NULL;

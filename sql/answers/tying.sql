@@ -122,7 +122,8 @@ END $$;
 COMMENT ON FUNCTION part_for IS 'Finds or creates the part for a quoted word, or for rows that these jobs have carried. It is tied if exactly one job fits.';
 REVOKE ALL ON FUNCTION part_for FROM PUBLIC;
 
-CREATE FUNCTION settle_answer(of_answer uuid) RETURNS void LANGUAGE plpgsql AS $$
+-- A plan that was made while the tables were small would read one of them again for each row.
+CREATE FUNCTION settle_answer(of_answer uuid) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
     UPDATE public.answers SET notices = words FROM public.notices_in_words(of_answer) AS words WHERE id = of_answer AND words IS NOT NULL;
     UPDATE public.answers

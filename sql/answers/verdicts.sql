@@ -111,7 +111,8 @@ END $$;
 COMMENT ON FUNCTION counts_of_partner IS 'The partner''s own counts of a job''s rows. A refusal always counts, and otherwise the latest decision does. The total and the accepted rows are null where the partner has not counted them.';
 REVOKE ALL ON FUNCTION counts_of_partner FROM PUBLIC;
 
-CREATE FUNCTION judge_answers(of_job uuid) RETURNS void LANGUAGE plpgsql AS $$
+-- A plan that was made while the tables were small would read one of them again for each row.
+CREATE FUNCTION judge_answers(of_job uuid) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = of_job);
     earlier public.job_answers;
