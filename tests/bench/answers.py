@@ -12,7 +12,7 @@ from rig import INBOX, WAYBILL, Rig
 from servers import Process, run, sftp, timed, until
 
 PAYMENTS = "SELECT 'R-' || n AS id FROM generate_series(:first::integer + 1, :first::integer + :rows::integer) AS n"
-READER = '\n[answers]\nbuiltin = "pain002"\nname = "*.xml"\nperiod_seconds = 86400\nevery_seconds = 86400\n'
+READER = '\n[answers]\nbuiltin = "pain002"\nname = "{bank}-*.xml"\nperiod_seconds = 86400\nevery_seconds = 86400\n'
 NAMESPACE = "urn:iso:std:iso:20022:tech:xsd:pain.002.001.03"
 HEAD = """<Document xmlns="{namespace}"><CstmrPmtStsRpt>
 <GrpHdr><MsgId>STATUS</MsgId><CreDtTm>2026-04-02T10:05:00Z</CreDtTm></GrpHdr>
@@ -61,7 +61,7 @@ def reading(rig: Rig, plan: Plan) -> Figures:
         rig.add(bank, PAYMENTS, rig.ssh_port)
         edit(f"partners/{bank}/destinations.toml", "all_rows = true", f"all_rows = true{rule}")
         manifest = Path(f"partners/{bank}/partner.toml")
-        manifest.write_text(manifest.read_text() + READER)
+        manifest.write_text(manifest.read_text() + READER.format(bank=bank))
     rig.sql("CREATE TABLE results (id text, result text); CREATE INDEX ON results (id)")
 
     def deliver(host: Process, mib: int, bank: str = "bank", first: int = 0) -> str:
@@ -70,7 +70,7 @@ def reading(rig: Rig, plan: Plan) -> Figures:
 
     def answer(key: str, mib: int, bank: str = "bank", first: int = 0) -> dict[str, float]:
         """The seconds from the listing to the job's standing. It fails unless that has the right counts."""
-        rows, name = mib * ROWS_A_MIB, f"{next(numbers)}.xml"
+        rows, name = mib * ROWS_A_MIB, f"{bank}-{next(numbers)}.xml"
         write_report(Path("report"), key, rows, first)
         Path("report").rename(INBOX / name)
         rig.sql("CHECKPOINT")
