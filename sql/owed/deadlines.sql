@@ -1,25 +1,25 @@
 -- A file that is due and has not arrived by its deadline is reported, also if nobody made a job for it.
 
 CREATE FUNCTION judge_deadlines() RETURNS SETOF uuid
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off SET jit = off AS $$
 DECLARE
-    job record;
+    due record;
+    is_missed boolean;
 BEGIN
-    FOR job IN
+    FOR due IN
+        SELECT tenant_id, delivery_key, original_job_id FROM deliveries WHERE deadline <= statement_timestamp() AND deadline_missed IS NULL
+        LIMIT 500 FOR NO KEY UPDATE SKIP LOCKED
+    LOOP
         UPDATE deliveries AS key
         SET deadline_missed = is_owed(key) OR EXISTS (
             SELECT FROM export_jobs WHERE tenant_id = key.tenant_id AND delivery_key = key.delivery_key AND publish_intended_at > key.deadline)
             OR (key.last_piece IS NOT NULL AND (SELECT max(publish_intended_at) FROM export_jobs WHERE piece_of = key.original_job_id) > key.deadline) IS TRUE
-        FROM export_jobs AS original
-        WHERE original.id = key.original_job_id AND (key.tenant_id, key.delivery_key) IN (
-            SELECT tenant_id, delivery_key FROM deliveries WHERE deadline <= statement_timestamp() AND deadline_missed IS NULL
-            LIMIT 500 FOR NO KEY UPDATE SKIP LOCKED)
-        RETURNING original.*, key.deadline_missed
-    LOOP
-        CONTINUE WHEN NOT job.deadline_missed;
-        PERFORM announce('job.deadline_missed', job.tenant_id, job.destination_id, job.id,
-                         jsonb_build_object('status', job.status, 'delivery_key', job.delivery_key));
-        RETURN NEXT job.id;
+        WHERE tenant_id = due.tenant_id AND delivery_key = due.delivery_key
+        RETURNING deadline_missed INTO is_missed;
+        CONTINUE WHEN NOT is_missed;
+        PERFORM announce('job.deadline_missed', tenant_id, destination_id, id, jsonb_build_object('status', status, 'delivery_key', delivery_key))
+        FROM export_jobs WHERE id = due.original_job_id;
+        RETURN NEXT due.original_job_id;
     END LOOP;
 END $$;
 COMMENT ON FUNCTION judge_deadlines IS 'Announces each missed deadline once, and returns those jobs.';
