@@ -46,6 +46,9 @@ pub(super) fn steps(job: &Job, conditions: &Conditions, mut steps: Vec<Step>) ->
         steps.retain(|step| !matches!(step.action, Some(Action::Replace { .. })));
     }
     kept_file::adjust_steps(job, conditions, &mut steps);
+    if file_set::has_lost_its_file(job, conditions) {
+        steps = vec![Step::elsewhere(file_set::CANNOT_BE_COMPLETED)];
+    }
     for step in steps
         .iter_mut()
         .filter(|step| conditions.upload.is_some() && matches!(step.action, Some(Action::Create { .. })))

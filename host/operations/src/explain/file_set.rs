@@ -5,9 +5,11 @@
 
 use waybill_rules::file_set::FileSet;
 use waybill_rules::job::model::Job;
-use waybill_rules::job::status::Status;
+use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::policy::Conditions;
 
+use super::{Record, Story};
+use crate::action::Action;
 use crate::words::bounded;
 
 /// The most characters of a name or a key.
@@ -16,6 +18,46 @@ const NAME: usize = 200;
 const MOST_NAMED: usize = 10;
 
 pub(super) const PARTLY_DELIVERED: &str = "The partner may have only a part of the set. Agree with them what becomes of those files before you create a new job.";
+
+pub(super) const CANNOT_BE_COMPLETED: &str =
+    "Ask the partner to discard the files that have arrived, and give this set up. Only then create a new job.";
+
+/// The story of a job. If it is the job of a set, the story tells of all files.
+pub(super) fn story(record: &Record) -> Story {
+    let mut story = Story::of_own_file(record);
+    if record.held || record.key_in_doubt() || record.purged_at.is_some() {
+        return story;
+    }
+    if let Some(set) = incomplete(&record.conditions) {
+        let headline = format!("{} to {}.", set.progress().trim_end_matches('.'), record.destination_name());
+        let own = std::mem::replace(&mut story.headline, headline);
+        story.notes.splice(0..0, (record.job.status != Status::Queued).then_some(own));
+        (story.receipt, story.to_the_partner) = (None, to_the_partner(set));
+    }
+    if let Some(words) = story.to_the_partner.strip_prefix('"').filter(|_| record.conditions.resends.is_some()) {
+        story.to_the_partner = format!("\"You got this delivery before. This is about the second copy: {words}");
+    }
+    if let Some(awaited) = &record.member_in_the_way {
+        let member = Story::of_own_file(awaited);
+        story.notes = std::iter::once(member.headline).chain(member.notes).collect();
+        story.notes.retain(|note| Some(note) != remark(&awaited.conditions).as_ref());
+        // The full explanation shows the status in place of the notes, and the member's steps refer to its cause.
+        if awaited.job.status == Status::Failed {
+            story.status = format!("{} {}", story.status, story.notes.join(" "));
+        }
+        story.next.splice(0..0, member.next.into_iter().filter(|step| !matches!(step.action, Some(Action::Cancel(_)))));
+        (story.recommended, story.dismissal, story.way_out) = (member.recommended, member.dismissal, member.way_out);
+    }
+    story
+}
+
+/// True if the job has failed in the middle of its set and its stored file is gone, as it is after a restore.
+pub(super) fn has_lost_its_file(job: &Job, conditions: &Conditions) -> bool {
+    job.failure_reason == Some(FailureReason::BuildFailed)
+        && !conditions.replacement_has_file
+        && conditions.set.as_ref().is_some_and(|set| set.has_begun && !set.has_ended())
+        && conditions.set.as_ref().and_then(FileSet::missing).is_some_and(|file| file.job == job.id)
+}
 
 /// The set, if this is its own job and the partner has only a part of it, or may have.
 pub(crate) fn incomplete(conditions: &Conditions) -> Option<&FileSet> {
@@ -66,7 +108,7 @@ pub(super) fn remark(conditions: &Conditions) -> Option<String> {
 }
 
 /// What the partner can be told of an incomplete set.
-pub(super) fn to_the_partner(set: &FileSet) -> String {
+fn to_the_partner(set: &FileSet) -> String {
     let lists = [
         ("Delivered", names(set, |status| status == Status::Completed)),
         ("May have arrived", names(set, |status| matches!(status, Status::Delivering | Status::OutcomeUnknown))),

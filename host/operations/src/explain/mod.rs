@@ -403,37 +403,10 @@ pub(crate) async fn acknowledgment_period(
 
 impl Story {
     pub fn of(record: &Record) -> Self {
-        let (mut story, of_rows) = (Self::of_all_files(record), rows::notes(record));
+        let (mut story, of_rows) = (file_set::story(record), rows::notes(record));
         story.status = of_rows.iter().fold(story.status, |text, note| text + " " + note);
         story.notes.extend(of_rows);
         pieces::tell_run(record, story)
-    }
-
-    fn of_all_files(record: &Record) -> Self {
-        let mut story = Self::of_own_file(record);
-        if record.held || record.key_in_doubt() || record.purged_at.is_some() {
-            return story;
-        }
-        if let Some(set) = file_set::incomplete(&record.conditions) {
-            let headline = format!("{} to {}.", set.progress().trim_end_matches('.'), record.destination_name());
-            let own = std::mem::replace(&mut story.headline, headline);
-            story.notes.splice(0..0, (record.job.status != Status::Queued).then_some(own));
-            (story.receipt, story.to_the_partner) = (None, file_set::to_the_partner(set));
-        }
-        if let Some(words) = story.to_the_partner.strip_prefix('"').filter(|_| record.conditions.resends.is_some()) {
-            story.to_the_partner = format!("\"You got this delivery before. This is about the second copy: {words}");
-        }
-        if let Some(awaited) = &record.member_in_the_way {
-            let member = Self::of_own_file(awaited);
-            story.notes = std::iter::once(member.headline).chain(member.notes).collect();
-            story.notes.retain(|note| Some(note) != file_set::remark(&awaited.conditions).as_ref());
-            story
-                .next
-                .splice(0..0, member.next.into_iter().filter(|step| !matches!(step.action, Some(Action::Cancel(_)))));
-            (story.recommended, story.dismissal, story.way_out) =
-                (member.recommended, member.dismissal, member.way_out);
-        }
-        story
     }
 
     fn of_own_file(record: &Record) -> Self {

@@ -1,6 +1,6 @@
 //! The partner's answers, as a reader plugin finds them: what a file can say, and what the host concludes from it.
 //!
-//! How findings are tied to deliveries and added up is decided in the schema (`add_findings`, `judge_answers`).
+//! How findings are tied to deliveries and added up is decided in the schema (`store_findings`, `judge_answers`).
 
 mod choice;
 mod pattern;

@@ -18,6 +18,15 @@ async fn bank() -> anyhow::Result<SftpPartner> {
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*'\nunnamed_rows = 'accepted'", BY_FILE).map(|()| acme)
 }
 
+/// A partner who gets sets of four files, which are called `KEY1.csv` to `KEY4.csv`.
+async fn partner_of_sets() -> anyhow::Result<SftpPartner> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    let members = [1, 2, 3, 4].map(|place| format!("[[member]]\nname = '{{key}}{place}.csv'\nquery = 'rows'\n"));
+    acme.edit("partners/acme/partner.toml", "final = \"{key}.csv\"", "final = '*.csv'");
+    acme.edit("partners/acme/partner.toml", "[options]", &format!("{}[options]", members.concat()));
+    Ok(acme)
+}
+
 /// Adds a row, and runs the schedule. Its runs are at least a second apart.
 async fn run_with(acme: &SftpPartner, row: u32) -> anyhow::Result<()> {
     add(acme, row);
@@ -169,10 +178,7 @@ async fn a_recovery_loses_no_removed_refusal_and_repeats_no_request_release_or_c
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_journaled_file_of_a_set_brings_back_its_approval_and_the_file_before_it() -> anyhow::Result<()> {
-    let acme = SftpPartner::new(&[KEEPS]).await?;
-    let members = [1, 2, 3, 4].map(|place| format!("[[member]]\nname = '{{key}}{place}.csv'\nquery = 'rows'\n"));
-    acme.edit("partners/acme/partner.toml", "final = \"{key}.csv\"", "final = '*.csv'");
-    acme.edit("partners/acme/partner.toml", "[options]", &format!("{}[options]", members.concat()));
+    let acme = partner_of_sets().await?;
     acme.edit("partners/acme/destinations.toml", "scope = []", "same_content = 'wait'");
     let host = acme.host().await?;
     acme.becomes(&acme.create("a"), "Completed").await?;
@@ -194,5 +200,29 @@ async fn a_journaled_file_of_a_set_brings_back_its_approval_and_the_file_before_
     acme.ok("waybill database accept --all --lost 'a journal'");
     acme.becomes("b", "Completed").await?;
     assert_eq!(["b1", "b2", "b3", "b4"].map(|name| acme.publishes(name)), [1; 4]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_begun_set_whose_files_a_restore_has_lost_says_so_and_can_be_given_up() -> anyhow::Result<()> {
+    let acme = partner_of_sets().await?;
+    let mut host = dump_while_stopped(&acme, acme.host().await?).await?;
+    let second = Gate::default();
+    let mut fault = Some(Fault::Wait(second.clone()));
+    acme.server.hook(move |event| fault.take_if(|_| event.path.ends_with("a2.csv")));
+    acme.create("a");
+    second.reached().await?;
+    host.end_with(rustix::process::Signal::KILL);
+    second.open();
+
+    let _host = restore(&acme).await?;
+    recover(&acme).says(0, &["a1.csv", "has ended the hold"]);
+    acme.until("waybill job explain a", "give this set up").await?;
+    let full = acme.run("waybill job explain a --full");
+    full.says(0, &["1 of 4 files", "Its file is no longer kept", "give this set up"]).omits(&["Fix the cause"]);
+    acme.run("waybill status").says(4, &["The kept file is missing"]);
+    acme.ok("waybill job give-up a/2 --reason lost");
+    acme.becomes("a", "Rejected").await?;
+    assert_eq!(["a1", "a2", "a3", "a4"].map(|name| acme.publishes(name)), [1, 0, 0, 0]);
     Ok(())
 }

@@ -224,7 +224,7 @@ fn failed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
         return Some(advice);
     }
     let anew = if record.conditions.set.as_ref().is_some_and(|set| set.has_begun) {
-        "Ask the partner to discard the files that have arrived, and give this set up. Only then create a new job."
+        file_set::CANNOT_BE_COMPLETED
     } else {
         "If the file is still needed, create a new job."
     };

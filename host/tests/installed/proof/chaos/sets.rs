@@ -71,6 +71,10 @@ impl Sets {
         notes.before_loss = notes.created;
     }
 
+    fn met_a_loss(&self, job: &Value) -> bool {
+        text(&job["delivery_key"]) < key(self.notes.borrow().before_loss).as_str()
+    }
+
     /// Creates sets, and now and then cancels one or sends one of its files again.
     pub async fn run(&self, world: &World, mut dice: StdRng) -> anyhow::Result<()> {
         while !world.is_over.get() {
@@ -138,6 +142,14 @@ impl Sets {
                     post(&world.api, job, "replacements", json!({ "reason": "owed", "cannot_upload": "it ended" }))
                         .await,
                 ),
+                // The loss has taken the stored files of a set that had begun.
+                _ if text(&story["recommended"]["advice"]).contains("give this set up") && self.met_a_loss(job) => {
+                    drop(
+                        world
+                            .acme
+                            .run(&format!("waybill job give-up {} --reason lost", text(&story["way_out"]["job"]))),
+                    );
+                }
                 _ => {}
             }
         }
