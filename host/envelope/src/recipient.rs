@@ -88,7 +88,8 @@ pub(crate) fn read(text: &str) -> Result<Vec<SignedPublicKey>, KeyError> {
     }
     let mut all = Vec::new();
     for (number, block) in (1..).zip(armored_blocks(text)) {
-        let unreadable = || KeyError::new(format!("block {number} cannot be read ({KINDS}); {FORM}"));
+        let unreadable =
+            || KeyError::new(format!("block {number} is cut off, damaged or of another kind ({KINDS}); {FORM}"));
         all.extend(read_block(&block).ok_or_else(unreadable)?);
     }
     if all.is_empty() {

@@ -77,7 +77,8 @@ impl Signer {
         key.sign(&passphrase.as_str().into(), key.hash_alg(), &trial).map_err(|_| {
             refused(
                 public,
-                "cannot sign; if it has a passphrase, check signing_passphrase_file or signing_passphrase_env",
+                "cannot sign; if it has a passphrase, check signing_passphrase_file or signing_passphrase_env, and if that is right, export it \
+                 with `gpg --armor --export-secret-keys`, because `--export-secret-subkeys` leaves out a private part",
             )
         })?;
         let fingerprint = format!("{:X}", public.fingerprint());

@@ -175,8 +175,8 @@ pub(super) async fn terms_of(pool: &Pool, tenant: Uuid, typed: &str) -> Result<s
 }
 
 fn no_destination(tenant: Uuid, typed: &str) -> OperationError {
-    let advice =
-        ". If its bundle is new, start a host that has it first, and wait until it reports that the bundle is served";
+    let advice = ". If its bundle is new, start a host that has it first, and wait until it reports that the bundle is served. \
+         `waybill doctor` lists the bundles that a host has refused";
     OperationError::not_found("NoSuchDestination", destinations::missing(tenant, typed).text(advice))
 }
 
