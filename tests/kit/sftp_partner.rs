@@ -37,6 +37,11 @@ sweeper = { every_seconds = 1 }
 watcher = { every_seconds = 1, checks_every_seconds = 20, quiet_seconds = 1 }
 ";
 
+/// A server that a host takes for OpenSSH, and so sends several requests at once.
+pub fn like_openssh() -> Behaviour {
+    Behaviour { extensions: [("lsetstat@openssh.com".to_owned(), "1".to_owned())].into(), ..Behaviour::default() }
+}
+
 /// A migrated [`Installation`] with the partner `acme`, whose in-process server can hold, refuse or collect at a chosen
 /// request. No host runs until the test calls [`SftpPartner::host`].
 pub struct SftpPartner {

@@ -3,7 +3,7 @@
 
 mod leases;
 mod occupied;
-pub mod pipelined;
+mod pipelined;
 mod policy;
 mod proofs;
 mod reached;

@@ -3,12 +3,9 @@
 use std::sync::{Arc, Mutex};
 
 use waybill_rules::job::status::{FailureReason, Status};
+use waybill_tests::sftp_partner::like_openssh;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, HardLink, When};
 use waybill_tests::{InProcessHost, Plan, SftpServer};
-
-pub fn like_openssh() -> Behaviour {
-    Behaviour { extensions: [("lsetstat@openssh.com".to_owned(), "1".to_owned())].into(), ..Behaviour::default() }
-}
 
 #[tokio::test]
 async fn a_small_file_is_flushed_measured_linked_read_back_and_seen_again() -> anyhow::Result<()> {

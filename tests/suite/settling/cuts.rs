@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex};
 use waybill_rules::job::evidence::{Answer, Evidence};
 use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::proxy::{Fault as LineFault, Moment};
+use waybill_tests::sftp_partner::like_openssh;
 use waybill_tests::sftp_server::{Action, Behaviour, Event, Fault, Gate, RenameSteps, When};
 use waybill_tests::{InProcessHost, Plan, Proxy, SftpServer, Sshd, wait};
 use waybill_upkeep::LookResult;
 
 use super::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 use crate::delivery::LONG;
-use crate::delivery::pipelined::like_openssh;
 
 /// One cut, at the `nth` request of a delivery from its recorded baseline on.
 struct Cut {

@@ -11,17 +11,17 @@ use waybill_rules::api::MADE_UP_KEY;
 use waybill_tests::api_host::listen;
 use waybill_tests::https_api;
 use waybill_tests::proxy::{self, Moment, Rewrite};
-use waybill_tests::sftp_partner::login;
+use waybill_tests::sftp_partner::{like_openssh, login};
 use waybill_tests::sftp_server::http::Request;
 use waybill_tests::sftp_server::{Action, Event, Fault, Gate, When};
-use waybill_tests::{FtpsServer, HttpsApi, Operation, Process, Proxy, Reach, SftpPartner, wait};
+use waybill_tests::{FtpsServer, HttpsApi, Operation, Process, Proxy, Reach, SftpPartner, SftpServer, wait};
 
 use super::api::{Api, decision, text};
 use super::history::{self, History, Notes, PartnerLog, Publish, stem};
 
 pub const PAST_THE_LEASE: Duration = Duration::from_secs(6);
 /// Statements that a worker makes whether or not it has a job, and those of a login, which a job with a kept session lacks.
-const ROUTINE: [&str; 12] = [
+const ROUTINE: [&str; 14] = [
     "present_journal",
     "journal_requests",
     "note_copied_requests",
@@ -32,6 +32,8 @@ const ROUTINE: [&str; 12] = [
     "clock",
     "heartbeat",
     "compare_versions",
+    "read_environment",
+    "open_query_checks",
     "take_login_turn",
     "end_login_turn",
 ];
@@ -89,7 +91,10 @@ pub struct Lane {
 
 impl Lane {
     pub async fn start(contract: &str, rewrite: Option<Rewrite>) -> anyhow::Result<Self> {
-        let acme = SftpPartner::new(&[]).await?;
+        let mut acme = SftpPartner::new(&[]).await?;
+        if contract == history::KEEPS {
+            acme.server = SftpServer::start(like_openssh()).await?;
+        }
         acme.short_leases();
         history::prepare(&acme);
         let ftps = if contract == history::FTPS { Some(FtpsServer::before(&acme.server).await?) } else { None };
