@@ -54,7 +54,7 @@ examples: ## Builds the bundles of plugins/examples with their libraries, and ha
 	@tests/setup.sh examples
 	@tests/long.sh --run-ignored only plugin_commands::
 
-simulation: ## A simulated year of late rows, edits and restores for each of SEEDS=1-200.
+simulation: ## A simulated year of late rows, edits and restores for each of SEEDS=1-200, or SEEDS=36,71.
 	@SEEDS=$(or $(SEEDS),1-200) tests/long.sh simulation::
 
 crash-matrix: ## Every point of a delivery with kill, freeze and cut. About 15 minutes.

@@ -4219,12 +4219,18 @@ CREATE FUNCTION public.choose_current(keys uuid[]) RETURNS void
     LANGUAGE plpgsql
     SET enable_seqscan TO 'off'
     AS $$
+DECLARE
+    revived bigint[];
 BEGIN
     UPDATE row_entries AS entry SET is_current = false
     WHERE key = ANY (keys) AND is_current AND batch_id IS DISTINCT FROM (SELECT max(batch_id) FROM holders_of_row(entry.key));
-    UPDATE row_entries SET is_current = true WHERE ctid = ANY (ARRAY(
-        SELECT (SELECT ctid FROM row_entries WHERE key = one AND NOT is_current AND batch_id + 0 = (SELECT max(batch_id) FROM holders_of_row(one)))
-        FROM unnest(keys) AS one));
+    WITH chosen AS (
+        UPDATE row_entries SET is_current = true WHERE ctid = ANY (ARRAY(
+            SELECT (SELECT ctid FROM row_entries WHERE key = one AND NOT is_current AND batch_id + 0 = (SELECT max(batch_id) FROM holders_of_row(one)))
+            FROM unnest(keys) AS one))
+        RETURNING batch_id)
+    SELECT array_agg(DISTINCT batch_id) INTO revived FROM chosen;
+    PERFORM raise_refusals(batch) FROM row_batches AS batch WHERE id = ANY (revived);
 END $$;
 REVOKE ALL ON FUNCTION choose_current(keys uuid[]) FROM PUBLIC;
 
@@ -7703,7 +7709,8 @@ BEGIN
             OR (key.last_piece IS NOT NULL AND (SELECT max(publish_intended_at) FROM export_jobs WHERE piece_of = key.original_job_id) > key.deadline) IS TRUE
         WHERE tenant_id = due.tenant_id AND delivery_key = due.delivery_key
         RETURNING deadline_missed INTO is_missed;
-        CONTINUE WHEN NOT is_missed;
+        -- A trigger leaves out the deliveries that are held after a restore.
+        CONTINUE WHEN NOT FOUND OR NOT is_missed;
         PERFORM announce('job.deadline_missed', tenant_id, destination_id, id, jsonb_build_object('status', status, 'delivery_key', delivery_key))
         FROM export_jobs WHERE id = due.original_job_id;
         RETURN NEXT due.original_job_id;
@@ -9340,6 +9347,26 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION raise_debts(of_record integer) FROM PUBLIC;
 
+-- Opens the problem of a refusal again, once the newer version that had taken the place of a refused row has not
+-- arrived.
+CREATE FUNCTION public.raise_refusals(batch public.row_batches) RETURNS void
+    LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
+    SET jit TO 'off'
+    AS $$
+DECLARE
+    refused export_jobs;
+BEGIN
+    FOR refused IN SELECT (job).* FROM carriers_of(batch) WHERE (SELECT result FROM job_answers WHERE job_id = (job).id) IN ('partly_accepted', 'refused') LOOP
+        -- The conflict would wait for whoever changes that problem, and they may be waiting for the record.
+        CONTINUE WHEN EXISTS (SELECT FROM problems WHERE tenant_id = refused.tenant_id AND delivery_key = owed_key(refused) AND closed_at IS NULL);
+        INSERT INTO problems (tenant_id, destination_id, delivery_key, is_about_rows)
+        SELECT refused.tenant_id, refused.destination_id, owed_key(refused), true
+        FROM delivery_state(refused.tenant_id, owed_key(refused)) WHERE state IN ('rows_refused', 'contradicted') ON CONFLICT DO NOTHING;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION raise_refusals(batch row_batches) FROM PUBLIC;
+
 -- Sets :delivered_until back to before a batch that did not arrive, and whose rows do not become debts.
 CREATE FUNCTION public.reach_back_to(batch public.row_batches) RETURNS void
     LANGUAGE plpgsql
@@ -10169,9 +10196,11 @@ DECLARE
 BEGIN
     SELECT array_agg(key), array_agg(digest), array_agg(place) INTO keys, digests, places FROM journaled_rows(content) AS one
     WHERE (SELECT true FROM entries_of_row(one.key) WHERE batch_id + 0 = own.id LIMIT 1) IS NULL;
-    -- Under `once`, a row leaves after it has arrived only if a person has released it.
+    -- A row leaves after it has arrived only if a person has released it, or under `changes` if its values differ.
     PERFORM release_rows(own.record_id, array_agg(key), 'a person before the restore', 'A journal shows that these rows have left again.')
-    FROM row_entries WHERE own.send = 'once' AND key = ANY (keys) AND is_current
+    FROM unnest(keys, digests) AS one (key, digest),
+         LATERAL (SELECT batch_id FROM row_entries WHERE key = one.key AND is_current
+                                                     AND (own.send = 'once' OR (own.send = 'changes' AND digest = one.digest)) LIMIT 1) AS entry
     GROUP BY batch_id HAVING (SELECT batch_has_arrived(earlier) AND began_at < own.began_at
                                      AND id NOT IN (SELECT same.id FROM export_jobs AS job, batches_of_delivery(tenant_id, delivery_key) AS same WHERE job.id = own.job_id)
                               FROM row_batches AS earlier WHERE id = batch_id);

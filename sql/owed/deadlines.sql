@@ -16,7 +16,8 @@ BEGIN
             OR (key.last_piece IS NOT NULL AND (SELECT max(publish_intended_at) FROM export_jobs WHERE piece_of = key.original_job_id) > key.deadline) IS TRUE
         WHERE tenant_id = due.tenant_id AND delivery_key = due.delivery_key
         RETURNING deadline_missed INTO is_missed;
-        CONTINUE WHEN NOT is_missed;
+        -- A trigger leaves out the deliveries that are held after a restore.
+        CONTINUE WHEN NOT FOUND OR NOT is_missed;
         PERFORM announce('job.deadline_missed', tenant_id, destination_id, id, jsonb_build_object('status', status, 'delivery_key', delivery_key))
         FROM export_jobs WHERE id = due.original_job_id;
         RETURN NEXT due.original_job_id;

@@ -9,9 +9,11 @@ DECLARE
 BEGIN
     SELECT array_agg(key), array_agg(digest), array_agg(place) INTO keys, digests, places FROM journaled_rows(content) AS one
     WHERE (SELECT true FROM entries_of_row(one.key) WHERE batch_id + 0 = own.id LIMIT 1) IS NULL;
-    -- Under `once`, a row leaves after it has arrived only if a person has released it.
+    -- A row leaves after it has arrived only if a person has released it, or under `changes` if its values differ.
     PERFORM release_rows(own.record_id, array_agg(key), 'a person before the restore', 'A journal shows that these rows have left again.')
-    FROM row_entries WHERE own.send = 'once' AND key = ANY (keys) AND is_current
+    FROM unnest(keys, digests) AS one (key, digest),
+         LATERAL (SELECT batch_id FROM row_entries WHERE key = one.key AND is_current
+                                                     AND (own.send = 'once' OR (own.send = 'changes' AND digest = one.digest)) LIMIT 1) AS entry
     GROUP BY batch_id HAVING (SELECT batch_has_arrived(earlier) AND began_at < own.began_at
                                      AND id NOT IN (SELECT same.id FROM export_jobs AS job, batches_of_delivery(tenant_id, delivery_key) AS same WHERE job.id = own.job_id)
                               FROM row_batches AS earlier WHERE id = batch_id);

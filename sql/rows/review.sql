@@ -36,14 +36,35 @@ END $$;
 COMMENT ON FUNCTION reach_back_to IS 'Sets :delivered_until back to before a batch that did not arrive, and whose rows do not become debts.';
 REVOKE ALL ON FUNCTION reach_back_to FROM PUBLIC;
 
+CREATE FUNCTION raise_refusals(batch row_batches) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    refused export_jobs;
+BEGIN
+    FOR refused IN SELECT (job).* FROM carriers_of(batch) WHERE (SELECT result FROM job_answers WHERE job_id = (job).id) IN ('partly_accepted', 'refused') LOOP
+        -- The conflict would wait for whoever changes that problem, and they may be waiting for the record.
+        CONTINUE WHEN EXISTS (SELECT FROM problems WHERE tenant_id = refused.tenant_id AND delivery_key = owed_key(refused) AND closed_at IS NULL);
+        INSERT INTO problems (tenant_id, destination_id, delivery_key, is_about_rows)
+        SELECT refused.tenant_id, refused.destination_id, owed_key(refused), true
+        FROM delivery_state(refused.tenant_id, owed_key(refused)) WHERE state IN ('rows_refused', 'contradicted') ON CONFLICT DO NOTHING;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION raise_refusals IS 'Opens the problem of a refusal again, once the newer version that had taken the place of a refused row has not arrived.';
+REVOKE ALL ON FUNCTION raise_refusals FROM PUBLIC;
+
 -- No statement here is a join, so no plan can compare every key with every entry.
 CREATE FUNCTION choose_current(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE
+    revived bigint[];
 BEGIN
     UPDATE row_entries AS entry SET is_current = false
     WHERE key = ANY (keys) AND is_current AND batch_id IS DISTINCT FROM (SELECT max(batch_id) FROM holders_of_row(entry.key));
-    UPDATE row_entries SET is_current = true WHERE ctid = ANY (ARRAY(
-        SELECT (SELECT ctid FROM row_entries WHERE key = one AND NOT is_current AND batch_id + 0 = (SELECT max(batch_id) FROM holders_of_row(one)))
-        FROM unnest(keys) AS one));
+    WITH chosen AS (
+        UPDATE row_entries SET is_current = true WHERE ctid = ANY (ARRAY(
+            SELECT (SELECT ctid FROM row_entries WHERE key = one AND NOT is_current AND batch_id + 0 = (SELECT max(batch_id) FROM holders_of_row(one)))
+            FROM unnest(keys) AS one))
+        RETURNING batch_id)
+    SELECT array_agg(DISTINCT batch_id) INTO revived FROM chosen;
+    PERFORM raise_refusals(batch) FROM row_batches AS batch WHERE id = ANY (revived);
 END $$;
 COMMENT ON FUNCTION choose_current IS 'Makes the latest entry of each row that is neither returned nor released its current one.';
 REVOKE ALL ON FUNCTION choose_current FROM PUBLIC;

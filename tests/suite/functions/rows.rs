@@ -74,6 +74,23 @@ async fn a_refused_row_leaves_again_after_its_release_unless_it_was_accepted_mea
 }
 
 #[tokio::test]
+async fn a_refusal_needs_a_person_again_if_the_corrected_row_does_not_arrive_and_is_changed_back() -> Result<()> {
+    const OPEN: &str = "count(*) FROM open_problems WHERE state = 'rows_refused'";
+    let acme = KeyedDestination::new("changes").await?;
+    let job = acme.deliver(&[1, 2]).await?.of.job;
+    acme.answer(Some(job), &[(1, "accepted"), (2, "refused")]).await?;
+    let corrected = acme.build(&[1, 102]).await?;
+    acme.ask("close_problems()::text").await?;
+    assert_eq!(acme.ask(OPEN).await?, 0);
+    acme.publish(corrected, FAILED).await?;
+    assert!(acme.deliver(&[1, 2]).await?.taken.is_empty());
+    assert_eq!(acme.ask(OPEN).await?, 1);
+    assert_eq!(acme.release_refused(job).await?, "Released");
+    assert_eq!(acme.deliver(&[1, 2]).await?.taken, [2]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_purge_stops_at_the_first_file_that_is_young_unsettled_or_kept() -> Result<()> {
     const PURGED: &str = "coalesce(sum(purge_rows(batch, chunk, false)), 0) FROM rows_to_purge(1)";
     let acme = KeyedDestination::new("once").await?;

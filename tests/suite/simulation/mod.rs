@@ -34,9 +34,14 @@ enum Event {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn in_a_year_no_row_arrives_twice_and_none_is_lost_in_silence() -> Result<()> {
     #[expect(clippy::disallowed_methods, reason = "the variable chooses the seeds")]
-    let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "1-4".to_owned());
-    let (first, last) = seeds.split_once('-').unwrap_or((&seeds, &seeds));
-    let years = futures::stream::iter(first.parse()?..=last.parse()?).map(|seed: u64| async move {
+    // In the year of seed 36, a restore loses the release of a refused row, and that row's second file has not arrived.
+    let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "1,3-4,36".to_owned());
+    let mut chosen = Vec::new();
+    for range in seeds.split(',') {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        chosen.extend(first.parse::<u64>()?..=last.parse()?);
+    }
+    let years = futures::stream::iter(chosen).map(|seed: u64| async move {
         let mut random = StdRng::seed_from_u64(seed);
         let options = ["", "bad_rows = 'hold'", "bad_rows = 'hold'\nmax_rows = 12"].choose(&mut random).unwrap();
         let mut world = Box::pin(World::new(seed.is_multiple_of(2), options)).await.unwrap();

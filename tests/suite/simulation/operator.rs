@@ -81,11 +81,13 @@ impl World {
             }
             let is_yes = wait.is_question().then(|| change.contains(&format!("was <{}>", self.address.0)));
             let (by, reason) = decision();
+            // There is nothing to skip if the partner has refused the forgotten files, or is a new one.
+            let anyway = wait == RowsWait::Restored && self.partner.is_empty();
             rows::confirm(
                 &self.db.api,
                 self.db.tenant,
                 self.db.destination,
-                &rows::ConfirmRequest { is_yes, anyway: false, by, reason },
+                &rows::ConfirmRequest { is_yes, anyway, by, reason },
             )
             .await?;
         }
@@ -136,6 +138,10 @@ impl World {
             }
             // The file's record was begun anew in the lost time. The operator has skipped only the rows that the partner has.
             None if recommended.advice.contains("send only those in a new job") => {
+                self.db.decide("give-up", id, "")?.says(0, &[]);
+            }
+            Some(Action::Create { .. }) if recommended.advice.contains("send a new job with its own key") => {
+                self.run(self.db.queued().await?, Luck::Arrives).await?;
                 self.db.decide("give-up", id, "")?.says(0, &[]);
             }
             other => bail!("the operator cannot follow {other:?}"),
