@@ -2,7 +2,10 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-all quick upgrade-check check mutants-sql services plugins prepare lint deny clean-services package dist dist-check package-check chart-check examples simulation crash-matrix chaos fuzz mysql-check large-object-check scale-check plan-check bench bench-quick bench-api bench-console screenshots
+.PHONY: help demo test test-rest test-all quick upgrade-check check mutants-sql services plugins prepare lint deny clean-services package dist dist-check package-check chart-check examples simulation crash-matrix chaos fuzz mysql-check large-object-check scale-check plan-check bench bench-quick bench-api bench-console screenshots
+
+# Cargo's profile for the demo and the tests: dev builds quickly, and release is what users install.
+PROFILE = dev
 
 # What `cargo clippy -- -D warnings` sets. With it, `cargo doc` takes our crates as clippy has checked them, and does not check them again.
 AS_CLIPPY = RUSTC_WORKSPACE_WRAPPER=$$(rustc --print sysroot)/bin/clippy-driver CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__
@@ -10,20 +13,24 @@ AS_CLIPPY = RUSTC_WORKSPACE_WRAPPER=$$(rustc --print sysroot)/bin/clippy-driver 
 help: ## This list.
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1|\2/' | column -t -s '|'
 
-demo: ## A delivery from beginning to end, with a private PostgreSQL and private OpenSSH servers.
+demo: ## Deliveries under failures, with private servers. ARGUMENTS=--keep leaves the console running.
 	@tests/setup.sh demo
-	@cargo run --release --bin waybill -- demo
+	@cargo run --profile $(PROFILE) --bin waybill -- demo $(ARGUMENTS)
 
-test: ## All set-up, then the tests of every guarantee. Stops at the end what it started.
-	@tests/run.sh
+test: ## The core tests, which cover every guarantee, with their set-up.
+	@tests/run.sh core $(PROFILE)
 
-test-all: test chart-check ## Also further servers, a second PostgreSQL, Helm and plugins with libraries. Needs micromamba.
+test-rest: ## The other tests that CI runs. Their set-up adds a browser, Node.js and further tools.
+	@tests/run.sh rest $(PROFILE)
+
+test-all: PROFILE = release
+test-all: test test-rest chart-check ## Also further servers, a second PostgreSQL, Helm and plugins with libraries. Needs micromamba.
 	@tests/wide.sh
 
-quick: ## Some tests after an edit, with our own crates unoptimised: TESTS='--test suite functions::'.
+quick: ## Some tests after an edit: TESTS='--test suite functions::'. Needs nextest.
 	@tests/quick.sh $(TESTS)
 
-upgrade-check: ## Builds the latest release, whose host must deliver through our migrations and beside a new host.
+upgrade-check: ## Builds the latest release, migrates under its running host, and recovers from its journal.
 	@tests/released/build.sh
 	@tests/long.sh --run-ignored only database::released_host::
 
@@ -64,7 +71,7 @@ chaos: ## Three hosts under random clients and faults, with SEED=1 for MINUTES=2
 	@CHAOS_SEED=$(or $(SEED),1) CHAOS_MINUTES=$(or $(MINUTES),20) tests/long.sh proof::chaos::
 
 fuzz: ## Our parsers and the readers of answers on random input, each for MINUTES=1, from a new SEED.
-	@FUZZ_SEED=$(or $(SEED),$$SRANDOM) FUZZ_SECONDS=$$((60 * $(or $(MINUTES),1))) tests/long.sh $(addprefix -p ,waybill-tests waybill-remote waybill-source pain002-answers x12-answers csv-answers json-answers xml-answers fixed-width-answers) fuzz::
+	@FUZZ_SEED=$(or $(SEED),$$SRANDOM) FUZZ_SECONDS=$$((60 * $(or $(MINUTES),1))) tests/long.sh $(addprefix -p ,waybill-tests waybill-remote waybill-source pain002-answers x12-answers csv-answers json-answers xml-answers camt054-answers nacha-answers fixed-width-answers) fuzz::
 
 mysql-check: ## The tests that use MariaDB, with conda-forge's MySQL in its place.
 	@programs=$$(tests/setup.sh mysql); TEST_MYSQL=$$programs tests/long.sh mysql
@@ -114,7 +121,7 @@ plugins: ## Builds the plugins into target/plugins.
 	@tests/setup.sh packages
 	@tests/setup.sh plugins
 
-prepare: ## Writes a migration from the changes in sql/, checks all SQL, and writes .sqlx and schema.sql anew.
+prepare: ## Rewrites the unreleased migration from sql/, checks all SQL, and writes .sqlx and schema.sql anew.
 	@tests/prepare.sh
 
 lint: ## Formatting, lints and rustdoc; nothing is changed.

@@ -28,8 +28,8 @@ check() {
 }
 
 for part in builder destination answers; do
-    check 0.5.0 "$part" "$starts/$part.ts" "$starts/tsconfig.json"
+    check 0.6.0 "$part" "$starts/$part.ts" "$starts/tsconfig.json"
 done
 cp "$starts/api.ts" "$work/destination.ts"
-check 0.5.0 destination "$work/destination.ts" "$starts/tsconfig.json"
+check 0.6.0 destination "$work/destination.ts" "$starts/tsconfig.json"
 check 0.4.0 answers plugins/examples/edifact-contrl/answers/{*.ts,tsconfig.json}

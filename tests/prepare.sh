@@ -1,25 +1,21 @@
 #!/usr/bin/env bash
-# `make prepare`: writes a migration from what has changed in sql/, checks the functions, and writes schema.sql and .sqlx,
-# the cache from which the build without a database checks every SQL statement.
-# Each takes the old one's place only when it is whole, so that an interrupted run changes nothing.
+# `make prepare`: rewrites the unreleased migration that is generated from sql/, checks the functions, and writes schema.sql
+# and .sqlx, the cache from which the build without a database checks every SQL statement.
+# A run that fails may leave the generated migration missing, until the next one succeeds.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 tests/setup.sh packages
-if ! git diff --quiet --no-renames --diff-filter=MD HEAD -- migrations; then
-    echo "prepare: a committed migration was edited or removed, and databases that have it would refuse it; undo that, and add a new one" >&2
-    exit 1
-fi
-# A generated migration is written anew until git knows it.
-git ls-files --others --exclude-standard migrations | while read -r draft; do
-    if head -n 1 "$draft" | grep -q 'generated this migration from sql/'; then rm "$draft"; fi
-done
-url=$(tests/setup.sh schema)
-python3 tests/tools/sql_sources.py migration "$url" "${MIGRATION:-functions}"
-errors=$(psql -XqAt -v ON_ERROR_STOP=1 -f tests/tools/check_functions.sql "$url")
-[ -z "$errors" ] || { printf 'prepare: these functions of sql/ have errors:\n%s\n' "$errors" >&2; exit 1; }
 new=$(mktemp -d)
 trap 'rm -rf "$new"' EXIT
+cp -a migrations "$new/"
+python3 tests/tools/sql_sources.py discard
+url=$(tests/setup.sh schema)
+python3 tests/tools/sql_sources.py migration "$url"
+# Unchanged migrations get their modification times back. Otherwise Cargo would rebuild most of the host.
+if diff -r migrations "$new/migrations" >/dev/null; then cp -a "$new/migrations/." migrations/; fi
+errors=$(psql -XqAt -v ON_ERROR_STOP=1 -f tests/tools/check_functions.sql "$url")
+[ -z "$errors" ] || { printf 'prepare: these functions of sql/ have errors:\n%s\n' "$errors" >&2; exit 1; }
 "${TEST_POSTGRES:+$TEST_POSTGRES/}pg_dump" --schema-only --no-owner "$url" | python3 tests/tools/write_schema.py >"$new/schema.sql"
 cp "$new/schema.sql" schema.sql
 mkdir -p .sqlx

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# `make quick`: runs some tests after an edit, with our own crates unoptimised. The arguments are nextest's.
+# `make quick`: runs some tests after an edit, in the build of `make test`. The arguments are nextest's.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 [ $# -gt 0 ] || { echo "quick: name the tests, as in: make quick TESTS='--test suite functions::'" >&2; exit 2; }
-tests/setup.sh tools
+# The tools run from copies, which an edit must reach.
+if [ -d target/tools/node ]; then tests/setup.sh tools; fi
 tests/setup.sh services
-RUSTC_WORKSPACE_WRAPPER=$PWD/.cargo/quick.sh exec cargo nextest run --release "$@" </dev/null
+exec cargo nextest run "$@" </dev/null

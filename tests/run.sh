@@ -1,9 +1,44 @@
 #!/usr/bin/env bash
-# `make test`: set-up, services, all tests; what it started is stopped at the end, also on Ctrl-C.
+# Sets up and runs one of the two parts of the tests, in a Cargo profile. It stops its PostgreSQL at the end, also on Ctrl-C.
+#
+#   tests/run.sh core PROFILE   `make test`: the unit tests, the suite, and the program's tests of the guarantees and the README
+#   tests/run.sh rest PROFILE   `make test-rest`: all others, except the long checks
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-tests/setup.sh
+case "$#:${1:-}:${2:-}" in
+    2:core:dev | 2:core:release | 2:rest:dev | 2:rest:release) part=$1 profile=$2 ;;
+    *) echo "usage: $0 core|rest dev|release" >&2 && exit 2 ;;
+esac
+
+# The program's core tests have one of these in their name. A guarantee that lists CAN-04 selects `can_04_`.
+mapfile -t core_of_program < <(grep '^ *Tests: ' docs/reference/guarantees.md | grep -oE '[A-Z]{3}-[0-9]{2}' | sort -u | tr 'A-Z-' 'a-z_' | sed 's/$/_/')
+core_of_program+=(quick_start:: tutorial:: proof::checker:: proof::mutants::)
+# These would be core tests, but chaos occupies the machine for minutes, and the others need Node.js or target/tools.
+costly=(proof::chaos:: languages:: azurite_ row_03_a_balance_finds prb_01_a_file_that_failed)
+
+any_of() { (IFS='|' && echo "test(/$*/)"); }
+
+with_nextest() {
+    local filter
+    filter="(not binary(installed) | $(any_of "${core_of_program[@]}")) - $(any_of "${costly[@]}")"
+    if [ "$part" = rest ]; then filter="not ($filter)"; fi
+    cargo nextest run --cargo-profile "$profile" ${CI:+--profile ci} --filterset "$filter"
+}
+
+without_nextest() {
+    local run=(cargo test --profile "$profile" --quiet)
+    if [ "$part" = core ]; then
+        "${run[@]}" --lib --bins --test suite --test released -- "${costly[@]/#/--skip=}"
+        "${run[@]}" --test installed -- "${core_of_program[@]}" "${costly[@]/#/--skip=}"
+    else
+        "${run[@]}" --test suite --test installed -- "${costly[@]}"
+        "${run[@]}" --test installed -- "${core_of_program[@]/#/--skip=}" "${costly[@]/#/--skip=}"
+    fi
+}
+
+exec </dev/null
+if [ "$part" = core ]; then tests/setup.sh core; else tests/setup.sh; fi
 # Plugins are built by tests, too, with the Node.js that their compiler needs (plugins/build-interpreted.sh).
 if [ -x target/node/node ]; then export PATH=$PWD/target/node:$PATH; fi
 tests/setup.sh services
@@ -12,31 +47,20 @@ trap 'exit 130' INT TERM
 
 # A host compiles plugins at low priority, which on a busy machine can take longer than a test waits. So the larger
 # built-in ones are compiled now, each through an example that uses it.
-cargo build --release --bins --tests
+cargo build --profile "$profile" --bins --tests
 for example in northwind sepa aldgate castell; do
-    XDG_CACHE_HOME=$PWD/target/cache target/release/waybill plugin inspect "plugins/bundles/$example" >/dev/null
+    XDG_CACHE_HOME=$PWD/target/cache "target/${profile/dev/debug}/waybill" plugin inspect "plugins/bundles/$example" >/dev/null
 done
 
 # For the same reason the tests run close to the lowest priority, so that a host's compiler is not far below them.
-if [ "$(nice)" -lt 15 ]; then renice --priority 15 --pid $$ >/dev/null; fi
+if [ "$(nice)" -lt 18 ]; then renice --priority 18 --pid $$ >/dev/null; fi
 
-# The plugins' own tests, compiled for this machine.
-test_plugins() {
+if [ -n "${CI:-}" ] || cargo nextest --version >/dev/null 2>&1; then with_nextest; else without_nextest; fi
+
+if [ "$part" = core ]; then
+    # The plugins' unit tests, compiled for this machine.
     cargo test --quiet -p waybill-guest -p '*-builder' -p '*-destination' -p csv-answers -p pain002-answers -p x12-answers \
-        -p json-answers -p xml-answers -p fixed-width-answers </dev/null
-}
-
-# nextest runs no documentation tests.
-test_documentation() { cargo test --release --doc --quiet </dev/null; }
-
-if ! cargo nextest --version >/dev/null 2>&1 && [ -z "${CI:-}" ]; then
-    cargo test --release --quiet "$@" </dev/null
-    test_plugins
-    exit
+        -p json-answers -p xml-answers -p camt054-answers -p nacha-answers -p fixed-width-answers
+else
+    cargo test --profile "$profile" --doc --quiet
 fi
-profile=default
-if [ -n "${CI:-}" ]; then profile=ci; fi
-cargo nextest run --release --profile "$profile" "$@" </dev/null
-if [ $# -gt 0 ]; then exit; fi
-test_plugins
-test_documentation

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # All set-up for building, testing and the demo. Run it as often as you like; interrupted, it goes on where it stopped.
 #
-#   tests/setup.sh            packages that are missing, then the partners' servers and the plugins
+#   tests/setup.sh            all that `make test` and `make test-rest` use
+#   tests/setup.sh core       only what `make test` uses
 #   tests/setup.sh packages   only the packages: installs them as root, else says what to install
 #   tests/setup.sh demo       only the packages that the build and the demo use
 #   tests/setup.sh dist       only what `make dist` uses, into target/tools; it needs micromamba
@@ -54,36 +55,41 @@ find_missing_for_demo() {
     { command -v sftp && command -v ssh-keygen; } >/dev/null || missing+=(openssh-client)
 }
 
-packages() {
+find_missing_for_core() {
     find_missing_for_demo
-    compgen -G '/usr/share/postgresql/*/extension/plpgsql_check.control' >/dev/null || missing+=("postgresql-$(postgres_version)-plpgsql-check")
+    command -v git >/dev/null || missing+=(git)
     { [ -x /usr/sbin/mariadbd ] && command -v mariadb >/dev/null; } || missing+=(mariadb-server-core mariadb-client-core)
-    # What partners read encrypted files and archives with.
+    # What partners read encrypted files with.
     { command -v gpg && command -v gpg-agent; } >/dev/null || missing+=(gpg gpg-agent)
-    command -v 7zz >/dev/null || command -v 7z >/dev/null || missing+=(7zip)
-    command -v zip >/dev/null || missing+=(zip)
-    wasi_target
-    command -v node >/dev/null || missing+=(nodejs)
-    command -v npm >/dev/null || missing+=(npm)
     # Partners of the tests: OpenSSH is not the only server.
     [ -x /usr/sbin/proftpd ] || missing+=(proftpd-core)
     [ -e /usr/lib/proftpd/mod_sftp.so ] || missing+=(proftpd-mod-crypto)
     # What the unpacked vsftpd and Pure-FTPd link to.
     compgen -G '/usr/lib/*/libsodium.so.23' >/dev/null || missing+=(libsodium23)
     compgen -G '/usr/lib/*/libwrap.so.0' >/dev/null || missing+=(libwrap0)
-    command -v microsocks >/dev/null || missing+=(microsocks)
-    command -v tinyproxy >/dev/null || missing+=(tinyproxy-bin)
     command -v inotifywait >/dev/null || missing+=(inotify-tools)
-    command -v openssl >/dev/null || missing+=(openssl)
-    command -v chromium >/dev/null || missing+=(chromium fonts-dejavu-core)
-    command -v shellcheck >/dev/null || missing+=(shellcheck)
     [ -x /usr/sbin/nats-server ] || missing+=(nats-server)
-    [ -x /usr/sbin/pgbouncer ] || missing+=(pgbouncer)
-    [ -x /usr/bin/promtool ] || missing+=(prometheus)
     [ -x /usr/bin/curl ] || missing+=(curl ca-certificates)
     command -v rclone >/dev/null || missing+=(rclone)
     # Without ensurepip a virtual environment has no pip.
     python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3 python3-venv)
+}
+
+packages() {
+    find_missing_for_core
+    compgen -G '/usr/share/postgresql/*/extension/plpgsql_check.control' >/dev/null || missing+=("postgresql-$(postgres_version)-plpgsql-check")
+    command -v 7zz >/dev/null || command -v 7z >/dev/null || missing+=(7zip)
+    command -v zip >/dev/null || missing+=(zip)
+    wasi_target
+    command -v node >/dev/null || missing+=(nodejs)
+    command -v npm >/dev/null || missing+=(npm)
+    command -v microsocks >/dev/null || missing+=(microsocks)
+    command -v tinyproxy >/dev/null || missing+=(tinyproxy-bin)
+    command -v openssl >/dev/null || missing+=(openssl)
+    command -v chromium >/dev/null || missing+=(chromium fonts-dejavu-core)
+    command -v shellcheck >/dev/null || missing+=(shellcheck)
+    [ -x /usr/sbin/pgbouncer ] || missing+=(pgbouncer)
+    [ -x /usr/bin/promtool ] || missing+=(prometheus)
     install_missing
 }
 
@@ -174,12 +180,16 @@ debian_guest_compiler() {
         [ -d "$(/usr/bin/rustc --print sysroot 2>/dev/null)/lib/rustlib/src/rust/library/std" ]
 }
 
-plugins() {
+rust_plugins() {
     step "building the plugins into target/plugins"
     plugins/build.sh target/plugins
-    plugins/build-interpreted.sh target/plugins
     # What tests compiled of plugins that are long gone.
     if [ -d target/cache/waybill/compiled ]; then find target/cache/waybill/compiled -type f -mtime +7 -delete; fi
+}
+
+plugins() {
+    rust_plugins
+    plugins/build-interpreted.sh target/plugins
 }
 
 # The Python packages of tests/$1, installed once for each list of them: the file `complete` comes last.
@@ -211,9 +221,13 @@ unpacked_packages() {
     touch "$directory/complete"
 }
 
-servers() {
+core_servers() {
     python_packages servers
     unpacked_packages ftp vsftpd pure-ftpd pure-ftpd-common
+}
+
+servers() {
+    core_servers
     unpacked_packages nginx nginx
     node_packages servers
 }
@@ -427,6 +441,7 @@ schema() {
 
 case "${1:-all}" in
     all) packages; plugins; servers; tools tools ;;
+    core) find_missing_for_core; install_missing; rust_plugins; core_servers ;;
     packages) packages ;;
     demo) find_missing_for_demo; install_missing ;;
     dist) dist_tools ;;
@@ -445,5 +460,5 @@ case "${1:-all}" in
     stop) stop_services ;;
     clean) clean_services ;;
     schema) schema ;;
-    *) fail "unknown: $1 (packages, demo, dist, dist-check, plugins, servers, tools, bench, examples, downloads, cargo-deny, newest, mysql, stores, helm, services, stop, clean, schema, or nothing for all set-up)" ;;
+    *) fail "unknown: $1 (core, packages, demo, dist, dist-check, plugins, servers, tools, bench, examples, downloads, cargo-deny, newest, mysql, stores, helm, services, stop, clean, schema, or nothing for all set-up)" ;;
 esac

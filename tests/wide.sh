@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What `make test-all` runs after `make test`: the tests that compare Waybill with further servers, tools and libraries.
+# What `make test-all` runs after `make test` and `make test-rest`: the tests that compare Waybill with further servers, tools and libraries.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// What the plugins are made from, relative to the repository.
-const SOURCES: [&str; 20] = [
+const SOURCES: [&str; 23] = [
     "Cargo.lock",
     "wit",
     "plugins/build.sh",
@@ -26,6 +26,9 @@ const SOURCES: [&str; 20] = [
     "plugins/answer-fields",
     "plugins/json-answers",
     "plugins/xml-answers",
+    "plugins/bank-returns",
+    "plugins/camt054-answers",
+    "plugins/nacha-answers",
     "plugins/fixed-width-answers",
 ];
 

@@ -58,8 +58,6 @@ BEGIN
                                FROM destinations AS own WHERE own.id = job.destination_id)
     WHERE id = answer;
     PERFORM settle_answer(answer);
-    -- Otherwise only a host that fetches answers does this.
-    PERFORM request_answer_looks();
 END $$;
 COMMENT ON FUNCTION record_answer IS 'Adds a person''s statement of the file''s result and its refused rows, and lets it count. The destination needs no reader.';
 REVOKE ALL ON FUNCTION record_answer FROM PUBLIC;
@@ -76,7 +74,7 @@ BEGIN
     given.stands_for := coalesce(original.stands_for, original.id);
     -- A file's name can quote its delivery, while a statement has its job in its content.
     SELECT * INTO added FROM public.answers
-    WHERE destination_id = given.destination_id AND sha256 = content.sha256 AND (name = given.name OR stated_of IS NOT NULL)
+    WHERE destination_id = given.destination_id AND sha256 = content.sha256 AND (name = given.name OR stated_of IS NOT NULL) AND rereads IS NULL
       AND (outcome = 'read' OR (dismissed_at IS NULL AND outcome IS DISTINCT FROM 'other_kind' AND coalesce(given.stands_for IN (id, coalesce(stands_for, id)), true)))
     ORDER BY listed_at DESC LIMIT 1;
     IF public.installation_is_held() THEN

@@ -136,3 +136,17 @@ WHERE needs_person AND outcome = 'unreadable' AND about_job IS NOT NULL
   AND NOT EXISTS (SELECT FROM answer_parts WHERE job_id = job.id AND tied_by = 'person' AND file_result IS NOT NULL OFFSET 0);
 COMMENT ON VIEW unread_results IS 'The delivered jobs whose import may have failed: the API''s result is missing or unreadable, and no person has said what it is.';
 GRANT SELECT ON unread_results TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+
+CREATE FUNCTION commit_replies(of_job uuid) RETURNS TABLE (unread_since timestamptz, result text, is_understood boolean)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN QUERY
+    SELECT CASE WHEN read_at IS NULL THEN listed_at END, (SELECT said.result FROM job_answers AS said WHERE job_id = sent.id),
+           NOT needs_person OR (outcome IS DISTINCT FROM 'unreadable' AND NOT EXISTS (
+               SELECT FROM answer_parts WHERE answer_id = reply.id AND why_untied <> 'skipped'))
+    FROM (SELECT of_job UNION ALL SELECT id FROM export_jobs WHERE piece_of = of_job UNION ALL SELECT id FROM export_jobs WHERE member_of = of_job) AS sent (id),
+         LATERAL (SELECT * FROM answers WHERE about_job = sent.id AND starts_with(name, 'commit/') AND rereads IS NULL OFFSET 0) AS reply;
+END $$;
+COMMENT ON FUNCTION commit_replies IS 'What has become of the API''s replies to the commits of a job, its pieces and its members.';
+REVOKE ALL ON FUNCTION commit_replies FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION commit_replies TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;

@@ -97,9 +97,9 @@ BEGIN
         SELECT part.id, new_number, notice.code, notice.reason
         FROM finding, LATERAL (SELECT * FROM answer_notices WHERE part_id = part.id AND number = finding.number LIMIT 1) AS notice
         WHERE new_number <> finding.number)
-    INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason)
-    SELECT part.id, new_number, false, key, result, code, words, reason FROM finding
-    ON CONFLICT (part_id, number) DO UPDATE SET is_group = false, row_digest = excluded.row_digest;
+    INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason, is_warning, row_key)
+    SELECT part.id, new_number, false, key, result, code, words, reason, is_warning, CASE WHEN result = 'refused' THEN '{}'::text[] END FROM finding
+    ON CONFLICT (part_id, number) DO UPDATE SET is_group = false, row_digest = excluded.row_digest, row_key = excluded.row_key;
     UPDATE answer_parts SET (named_rows, refusals) = (SELECT count(*), count(*) FILTER (WHERE result = 'refused') FROM answer_rows WHERE part_id = part.id)
     WHERE id = part.id AND FOUND;
 END $$;
@@ -113,3 +113,15 @@ $$;
 COMMENT ON FUNCTION rows_with_label IS 'The latest hundred rows that were given a label.';
 REVOKE ALL ON FUNCTION rows_with_label FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION rows_with_label TO waybill_api;
+
+CREATE FUNCTION was_numbered_differently(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    built timestamptz := (SELECT min((SELECT began_at FROM row_batches WHERE id = batch_id)) FROM rows_carried_by(job));
+BEGIN
+    RETURN (SELECT (array_agg(numbering ORDER BY chosen_at DESC) FILTER (WHERE chosen_at <= built))[1] <> min(numbering) FILTER (WHERE in_force_since IS NOT NULL)
+            FROM destination_versions, coalesce(description ->> 'settings.row_numbers', description ->> 'partner.toml.options.row_numbers') AS numbering
+            WHERE destination_id = job.destination_id) IS TRUE
+       AND EXISTS (SELECT FROM answer_parts AS part JOIN answer_rows ON part_id = part.id WHERE job_id = job.id AND row_key IS NOT NULL);
+END $$;
+COMMENT ON FUNCTION was_numbered_differently IS 'True if the partner has refused rows of a job by their numbers, and the setting row_numbers was changed after its file was built.';
+REVOKE ALL ON FUNCTION was_numbered_differently FROM PUBLIC;

@@ -68,7 +68,7 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 BEGIN
     RETURN (SELECT delivery_key FROM export_jobs WHERE destination_id = destination AND id = coalesce(
         (SELECT job_id FROM quotes WHERE destination_id = destination AND quote = ANY (words) ORDER BY authorized_at DESC LIMIT 1),
-        (SELECT jobs[cardinality(jobs)] FROM jobs_with_rows(digests) LIMIT 1)));
+        (SELECT jobs[cardinality(jobs)] FROM jobs_with_rows(digests, 'infinity') LIMIT 1)));
 END $$;
 COMMENT ON FUNCTION delivery_quoted_by IS 'The key of a delivery that one of these words names, or that had one of these rows.';
 REVOKE ALL ON FUNCTION delivery_quoted_by FROM PUBLIC;

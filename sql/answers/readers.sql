@@ -59,14 +59,14 @@ BEGIN
     -- Unreadable answers that nobody has dismissed are read again after any change. Waybill itself dismisses only halves.
     UPDATE answers SET read_at = NULL, outcome = NULL, reading = NULL
     WHERE new_keys <> '{}' AND destination_id = NEW.id AND OLD.rules #> '{answers,digest}' IS DISTINCT FROM NEW.rules #> '{answers,digest}'
-      AND ((outcome = 'other_kind' AND cardinality(new_keys) > 1) OR (has_added AND outcome = 'unreadable' AND dismissed_by <> 'Waybill')
-           -- Wrong settings may have found nothing in a file with returns.
-           OR (outcome = 'read' AND NOT EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id OFFSET 0)))
+      AND ((outcome = 'other_kind' AND cardinality(new_keys) > 1) OR (has_added AND outcome = 'unreadable' AND dismissed_by <> 'Waybill'))
       AND id NOT IN (SELECT stands_for FROM answers WHERE destination_id = NEW.id AND outcome = 'read' AND stands_for IS NOT NULL)
       AND EXISTS (SELECT FROM uploads WHERE uploads.id = upload_id AND removed_at IS NULL);
+    PERFORM queue_rereading(id) FROM answers
+    WHERE destination_id = NEW.id AND OLD.rules #> '{answers,digest}' IS DISTINCT FROM NEW.rules #> '{answers,digest}' AND new_keys <> '{}';
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION follow_readers IS 'Notes when a reader was added, and lets the readers try the kept files that none has read so far.';
+COMMENT ON FUNCTION follow_readers IS 'Notes when a reader was added, and has the kept answers read again after a change.';
 
 CREATE TRIGGER follow_readers AFTER UPDATE OF rules ON destinations FOR EACH ROW
     WHEN (OLD.rules -> 'answers' IS DISTINCT FROM NEW.rules -> 'answers') EXECUTE FUNCTION follow_readers();

@@ -12,10 +12,12 @@ BEGIN
     SELECT folder.destination_id, coalesce(requested_at > tried_at, requested_at IS NOT NULL) INTO destination, was_requested
     FROM unnest(served, digests) AS own (id, digest)
     JOIN destinations ON destinations.id = own.id AND rules #>> '{answers,digest}' = own.digest
-                         AND (enabled OR is_retired(own.id)) AND attention_since IS NULL
+                         AND (enabled OR is_retired(own.id) OR disabled_by_recovery(own.id) IS NOT NULL) AND attention_since IS NULL
     JOIN answer_folders AS folder ON folder.destination_id = own.id
     WHERE coalesce(expires_at < clock_timestamp(), true)
       AND (tried_at IS NULL OR requested_at > tried_at OR destinations.updated_at > tried_at
+           -- The reply to a commit is read at once.
+           OR EXISTS (SELECT FROM answers WHERE destination_id = own.id AND read_at IS NULL AND reading IS NULL AND about_job IS NOT NULL AND rereads IS NULL)
            -- A round takes a session, so jobs get a turn before it goes on, however short `every_seconds` is.
            OR CASE WHEN due_at > tried_at AND due_at < clock_timestamp()
               THEN due_at < clock_timestamp() - interval '30 seconds'
@@ -83,7 +85,7 @@ BEGIN
     END IF;
     RETURN false;
 END $$;
-COMMENT ON FUNCTION begin_reading IS 'Begins to read an answer, and ends any other reading of it. What has been read to its end is never read again.';
+COMMENT ON FUNCTION begin_reading IS 'Begins to read an answer, and ends any other reading of it. One that has been read to its end is read again only through queue_rereading.';
 REVOKE ALL ON FUNCTION begin_reading FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION begin_reading TO waybill_worker;
 
@@ -112,26 +114,30 @@ BEGIN
         RETURN false;
     END IF;
     kinds := ARRAY(SELECT jsonb_array_elements_text(answer.rules -> 'tie_by') WHERE answer.about_job IS NULL);
-    unquoted := ARRAY(SELECT digest FROM unnest(findings) WHERE 'rows' = ANY (kinds) AND quote IS NULL AND subject = 'row');
+    unquoted := ARRAY(SELECT digest FROM unnest(findings) WHERE 'rows' = ANY (kinds) AND quote IS NULL AND subject = 'row' AND fitting_jobs IS NULL);
     SELECT jsonb_object_agg(digest, jobs::text) INTO carried
-    FROM (SELECT * FROM jobs_with_rows(unquoted) WHERE NOT answer.rules ? 'quotes_labels'
+    FROM (SELECT * FROM jobs_with_rows(unquoted, answer.listed_at) WHERE NOT answer.rules ? 'quotes_labels'
           UNION ALL
           SELECT * FROM jobs_with_labels(unquoted) WHERE answer.rules ? 'quotes_labels') AS found;
     FOR named IN
         SELECT quote, quoted_as, CASE WHEN quote IS NULL AND subject = 'row' AND 'rows' = ANY (kinds) AND answer.rules ->> 'query' IS NOT NULL
                                       THEN coalesce(carried ->> digest::text, '{}') END AS jobs,
+               fitting_jobs, tied_by, why_untied,
+               -- A person decides on each doubtful return by itself.
+               CASE WHEN fitting_jobs = '{}' THEN why_untied ELSE coalesce(tied_by || ' of ' || fitting_jobs[1], why_untied || ' ' || number) END AS label,
                array_agg(number) AS numbers
-        FROM unnest(findings) GROUP BY 1, 2, 3 ORDER BY min(number)
+        FROM unnest(findings) GROUP BY 1, 2, 3, 4, 5, 6, 7 ORDER BY min(number)
     LOOP
-        found_part := part_for(answer, named.quote, CASE WHEN named.quoted_as IS NULL THEN kinds ELSE ARRAY[named.quoted_as] END, named.jobs::uuid[]);
+        found_part := CASE WHEN named.label IS NOT NULL THEN part_as_matched(of_answer, named.label, named.fitting_jobs, named.tied_by, named.why_untied)
+                           ELSE part_for(answer, named.quote, CASE WHEN named.quoted_as IS NULL THEN kinds ELSE ARRAY[named.quoted_as] END, named.jobs::uuid[]) END;
         FOREACH place IN ARRAY named.numbers LOOP
             part_of[place] := found_part;
         END LOOP;
     END LOOP;
     WITH finding AS MATERIALIZED (SELECT *, part_of[number] AS part_id FROM unnest(findings)),
     added AS (
-        INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason)
-        SELECT part_id, number, subject = 'group', digest, result, code, words, reason FROM finding WHERE subject IN ('row', 'line', 'group')),
+        INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason, is_warning)
+        SELECT part_id, number, subject = 'group', digest, result, code, words, reason, is_warning FROM finding WHERE subject IN ('row', 'line', 'group')),
     noticed AS (INSERT INTO answer_notices (part_id, number, code, reason) SELECT part_id, number, code, reason FROM finding WHERE is_notice),
     worst AS (
         SELECT DISTINCT ON (part_id) part_id, result, code, reason FROM finding WHERE subject = 'file' ORDER BY part_id, severity(result) DESC, number),
@@ -156,19 +162,11 @@ COMMENT ON FUNCTION store_findings IS 'Sorts findings with consecutive numbers i
 REVOKE ALL ON FUNCTION store_findings FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION store_findings TO waybill_worker;
 
-CREATE FUNCTION add_findings(of_answer uuid, token uuid, findings jsonb) RETURNS boolean
-LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT store_findings(of_answer, token, ARRAY(SELECT one FROM jsonb_populate_recordset(NULL::finding, findings) AS one))
-$$;
-COMMENT ON FUNCTION add_findings IS 'Does store_findings for findings in JSON, as hosts of 0.3.0 send them.';
-REVOKE ALL ON FUNCTION add_findings FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION add_findings TO waybill_worker;
-
 CREATE FUNCTION end_report(of_answer uuid, token uuid) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     UPDATE answer_parts SET grouped_by = 'ended ' || number
     WHERE answer_id = (SELECT id FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE)
-      AND grouped_by <> 'ended ' || number
+      AND grouped_by NOT IN ('ended ' || number, 'unclear')
 $$;
 COMMENT ON FUNCTION end_report IS 'Lets the next report of an archive have parts of its own. In one part, counts would add up, and a refusal would hide an acceptance.';
 REVOKE ALL ON FUNCTION end_report FROM PUBLIC;
@@ -189,7 +187,15 @@ BEGIN
     END IF;
     WITH doubted AS MATERIALIZED (SELECT id, doubt_about(answer, part) AS doubt FROM answer_parts AS part WHERE answer_id = of_answer AND job_id IS NOT NULL)
     UPDATE answer_parts SET job_id = NULL, tied_by = NULL, why_untied = doubt FROM doubted WHERE answer_parts.id = doubted.id AND doubt IS NOT NULL;
-    PERFORM settle_answer(of_answer);
+    IF answer.rereads IS NULL THEN
+        PERFORM settle_answer(of_answer);
+    ELSE
+        of_answer := answer.rereads;
+        needed_person := NOT replace_reading(answer);
+    END IF;
+    -- The reader may have been changed during this reading.
+    PERFORM queue_rereading(of_answer) FROM destinations WHERE id = answer.destination_id AND rules #>> '{answers,digest}' <> answer.rules ->> 'digest';
+    UPDATE answers SET read_at = NULL, outcome = NULL, reading = NULL WHERE id = of_answer AND outcome = 'other_kind' AND FOUND;
     PERFORM announce('answer.needs_person', tenant_id, destination_id, NULL, jsonb_build_object('answer', id, 'answer_name', name, 'outcome', outcome))
     FROM answers WHERE id = of_answer AND needs_person AND NOT needed_person;
     RETURN true;
@@ -230,8 +236,10 @@ DECLARE
     parts bigint[] := ARRAY(SELECT part.id FROM answers JOIN answer_parts AS part ON part.answer_id = answers.id WHERE upload_id = NEW.id);
 BEGIN
     UPDATE answer_parts SET file_reason = NULL WHERE id = ANY (parts);
-    UPDATE answer_rows SET words = NULL, reason = NULL WHERE part_id = ANY (parts) AND num_nonnulls(words, reason) > 0;
+    UPDATE answer_rows SET words = NULL, reason = NULL, row_key = NULL WHERE part_id = ANY (parts) AND num_nonnulls(words, reason) > 0;
     UPDATE answer_notices SET reason = NULL WHERE part_id = ANY (parts);
+    DELETE FROM manual_matches WHERE answer_id = (SELECT id FROM answers WHERE upload_id = NEW.id);
+    UPDATE answer_differences SET words = NULL WHERE answer_id = (SELECT id FROM answers WHERE upload_id = NEW.id);
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION erase_answer_words IS 'Removes the rows'' keys and the reasons together with an answer''s content. The results stay.';

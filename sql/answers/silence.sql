@@ -35,7 +35,8 @@ BEGIN
        OR EXISTS (SELECT FROM job_answers
                   WHERE job_id = of_job AND (result = 'refused' OR is_disputed OR counts_disagree OR has_unplaced_doubts OR refused_groups + pending_rows > 0
                                              OR (result = 'partly_accepted' AND refused_rows = 0)))
-       OR EXISTS (SELECT FROM events WHERE job_id = of_job AND type = 'job.contradicted' AND detail ->> 'status' = 'Completed') THEN
+       OR EXISTS (SELECT FROM events WHERE job_id = of_job AND type = 'job.contradicted' AND detail ->> 'status' = 'Completed'
+                    AND NOT was_misread(job_id, detail ->> 'why')) THEN
         RETURN NULL;
     END IF;
     RETURN jsonb_build_object('until', waits.until, 'state', CASE

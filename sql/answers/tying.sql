@@ -20,13 +20,14 @@ END $$;
 COMMENT ON FUNCTION best_fits IS 'Those of the jobs that had published before the answer was seen. A replacement goes before its failed original, and a job within the period before an older one, unless the latest of those still awaits its answer.';
 REVOKE ALL ON FUNCTION best_fits FROM PUBLIC;
 
-CREATE FUNCTION jobs_with_rows(digests uuid[]) RETURNS TABLE (digest uuid, jobs uuid[]) LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION jobs_with_rows(digests uuid[], seen_at timestamptz) RETURNS TABLE (digest uuid, jobs uuid[]) LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
     WITH entry AS MATERIALIZED (SELECT one.key, one.batch_id, one.position FROM unnest(digests) AS wanted, public.entries_of_row(wanted) AS one),
     carrier AS MATERIALIZED (
         SELECT batch.id AS batch_id, (one.job).id AS job, one.positions
-        FROM public.row_batches AS batch, public.carriers_of(batch) AS one WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM entry))),
+        FROM public.row_batches AS batch, public.carriers_of(batch) AS one WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM entry))
+          AND (one.job).publish_intended_at < seen_at),
     carried AS (
         SELECT DISTINCT entry.key, carrier.job, EXISTS (
                    SELECT FROM public.findings_about(entry.key) AS said JOIN public.answer_parts AS part ON part.id = said.part_id
@@ -34,7 +35,7 @@ BEGIN
         FROM entry JOIN carrier ON carrier.batch_id = entry.batch_id AND entry.position <@ carrier.positions)
     SELECT key, coalesce(array_agg(job ORDER BY job) FILTER (WHERE NOT was_refused), array_agg(job ORDER BY job)) FROM carried GROUP BY key;
 END $$;
-COMMENT ON FUNCTION jobs_with_rows IS 'The jobs whose files had each of these rows. Once a row was refused and has left again, only the later job counts.';
+COMMENT ON FUNCTION jobs_with_rows IS 'The jobs that had sent each of these rows by this time. Once a row was refused and has left again, only the later job counts.';
 REVOKE ALL ON FUNCTION jobs_with_rows FROM PUBLIC;
 
 CREATE FUNCTION was_lost_since(moment timestamptz) RETURNS boolean
@@ -48,16 +49,24 @@ COMMENT ON FUNCTION was_lost_since IS 'True if a restore or a failover may have 
 REVOKE ALL ON FUNCTION was_lost_since FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION was_lost_since TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
 
+CREATE FUNCTION names_only_other_rows(job export_jobs, part bigint, of_query text) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (SELECT bool_and(kind = 'unknown_row') FROM public.tally_named_rows(job, ARRAY[part], of_query) WHERE kind <> 'group') IS TRUE
+           AND NOT EXISTS (SELECT FROM public.labeled_rows(job, part));
+END $$;
+COMMENT ON FUNCTION names_only_other_rows IS 'True if the ledger shows that the job''s file had none of the rows that a part names.';
+REVOKE ALL ON FUNCTION names_only_other_rows FROM PUBLIC;
+
 CREATE FUNCTION doubt_about(answer answers, part answer_parts) RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
     job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = part.job_id);
     is_shared boolean := part.tied_by IN ('name', 'stem')
                          AND EXISTS (SELECT FROM public.destinations WHERE id = job.destination_id AND contract @> '{"names_reused": true}');
     copies uuid[] := ARRAY(SELECT id FROM public.answers
-                           WHERE answer.about_job IS NULL AND destination_id = answer.destination_id AND sha256 = answer.sha256 AND id <> answer.id AND outcome = 'read'
+                           WHERE answer.about_job IS NULL AND destination_id = answer.destination_id AND sha256 = answer.sha256 AND outcome = 'read'
+                             AND id <> answer.id AND id IS DISTINCT FROM answer.rereads
                              -- The word may stand in the answer's name.
                              AND EXISTS (SELECT FROM public.answer_parts WHERE answer_id = answers.id AND quote IS NOT DISTINCT FROM part.quote));
-    named record;
 BEGIN
     -- A partner who writes an old answer again has not refused the next job, and has not shown that its file arrived.
     IF (part.refusals > 0 OR public.severity(part.file_result) > public.severity('accepted') OR job.status <> 'Completed') AND copies <> '{}'
@@ -77,8 +86,7 @@ BEGIN
     ELSIF part.named_rows > 0 AND part.tied_by NOT IN ('rows', 'labels') AND (is_shared OR part.file_result IS NULL)
           -- Only a record of rows can show a stranger.
           AND answer.rules ->> 'query' IS NOT NULL THEN
-        named := public.count_named_rows(job, ARRAY[part.id], answer.rules ->> 'query');
-        RETURN CASE WHEN named.own = 0 AND named.strangers > 0 AND NOT EXISTS (SELECT FROM public.labeled_rows(job, part.id)) THEN 'other_rows' END;
+        RETURN CASE WHEN public.names_only_other_rows(job, part.id, answer.rules ->> 'query') THEN 'other_rows' END;
     END IF;
     RETURN NULL;
 END $$;
@@ -122,13 +130,42 @@ END $$;
 COMMENT ON FUNCTION part_for IS 'Finds or creates the part for a quoted word, or for rows that these jobs have carried. It is tied if exactly one job fits.';
 REVOKE ALL ON FUNCTION part_for FROM PUBLIC;
 
+CREATE FUNCTION part_as_matched(of_answer uuid, label text, jobs uuid[], matched_by text, why_unmatched text) RETURNS bigint LANGUAGE plpgsql AS $$
+DECLARE
+    part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = of_answer AND grouped_by = label);
+BEGIN
+    IF part IS NULL THEN
+        INSERT INTO public.answer_parts (answer_id, number, grouped_by, fitting_jobs, job_id, tied_by, why_untied)
+        VALUES (of_answer, (SELECT coalesce(max(number), 0) + 1 FROM public.answer_parts WHERE answer_id = of_answer), label, jobs[:10],
+                CASE WHEN matched_by IS NOT NULL THEN jobs[1] END, matched_by, why_unmatched)
+        RETURNING id INTO part;
+    END IF;
+    RETURN part;
+END $$;
+COMMENT ON FUNCTION part_as_matched IS 'Finds or creates the part for records that the host has matched itself, or has left to a person.';
+REVOKE ALL ON FUNCTION part_as_matched FROM PUBLIC;
+
+CREATE FUNCTION resolve_rows(of_answer uuid) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    PERFORM public.resolve_labels(part) FROM public.answer_parts AS part WHERE answer_id = of_answer AND job_id IS NOT NULL AND named_rows > 0;
+    UPDATE public.answer_rows SET result = 'received'
+    WHERE ctid = ANY (ARRAY(
+        SELECT other.ctid FROM public.answer_parts AS part,
+             LATERAL (SELECT DISTINCT row_digest FROM public.answer_rows WHERE part_id = part.id AND result <> 'accepted' AND result = 'refused') AS refusal,
+             LATERAL (SELECT ctid, part_id, is_warning FROM public.answer_rows WHERE row_digest = refusal.row_digest OFFSET 0) AS other
+        WHERE answer_id = of_answer AND refusals < named_rows AND other.part_id = part.id AND other.is_warning));
+END $$;
+COMMENT ON FUNCTION resolve_rows IS 'Finds the rows behind the labels of an answer. A warning about a row that the same part refuses then no longer accepts it.';
+REVOKE ALL ON FUNCTION resolve_rows FROM PUBLIC;
+
 -- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION settle_answer(of_answer uuid) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
     UPDATE public.answers SET notices = words FROM public.notices_in_words(of_answer) AS words WHERE id = of_answer AND words IS NOT NULL;
     UPDATE public.answers
     SET needs_person = dismissed_at IS NULL
-                       AND (outcome = 'unreadable' OR notices IS NOT NULL OR EXISTS (SELECT FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NULL))
+                       AND (outcome = 'unreadable' OR notices IS NOT NULL OR EXISTS (SELECT FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NULL)
+                            OR EXISTS (SELECT FROM public.answer_differences WHERE answer_id = of_answer))
     WHERE id = of_answer;
     -- The hosts copy this entry to their journals, so that no restore loses a refusal in silence.
     INSERT INTO public.audit (tenant_id, actor, action, target, detail)
@@ -139,7 +176,7 @@ BEGIN
         SELECT left(string_agg(DISTINCT job.delivery_key, ', '), 200) AS keys FROM public.answer_parts JOIN public.export_jobs AS job ON job.id = job_id
         WHERE answer_id = of_answer AND (refusals > 0 OR counted_refused > 0 OR file_result IN ('refused', 'partly_accepted'))) AS refused
     WHERE id = of_answer AND (needs_person OR refused.keys IS NOT NULL);
-    PERFORM public.resolve_labels(part) FROM public.answer_parts AS part WHERE answer_id = of_answer AND job_id IS NOT NULL AND named_rows > 0;
+    PERFORM public.resolve_rows(of_answer);
     PERFORM public.note_returns(answers) FROM public.answers WHERE id = of_answer AND rules ? 'reads_returns';
     -- No build may take a row while its release is withdrawn. A release takes this lock first, too.
     PERFORM FROM public.row_records
@@ -147,10 +184,11 @@ BEGIN
       AND EXISTS (SELECT FROM public.answer_parts AS part JOIN public.job_answers USING (job_id) WHERE part.answer_id = of_answer AND refused_rows > 0)
     ORDER BY id FOR NO KEY UPDATE;
     UPDATE public.answer_parts SET refused_at = clock_timestamp() WHERE answer_id = of_answer AND job_id IS NOT NULL AND refusals > 0 AND refused_at IS NULL;
-    PERFORM public.judge_answers(job_id)
-    FROM (SELECT DISTINCT job_id FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NOT NULL ORDER BY job_id) AS tied;
+    INSERT INTO public.pending_verdicts
+    SELECT DISTINCT job_id FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NOT NULL ORDER BY job_id
+    ON CONFLICT (job_id) DO UPDATE SET job_id = excluded.job_id;
 END $$;
-COMMENT ON FUNCTION settle_answer IS 'Lets an answer count for the jobs that it is tied to, and notes whether it needs a person.';
+COMMENT ON FUNCTION settle_answer IS 'Asks for a new verdict on the jobs that an answer is matched to, and notes whether it needs a person.';
 REVOKE ALL ON FUNCTION settle_answer FROM PUBLIC;
 
 CREATE FUNCTION tie_answer(tenant uuid, of_answer uuid, part_number integer, to_job uuid, person text, reason text) RETURNS text
@@ -176,6 +214,9 @@ BEGIN
         RETURN 'OtherDestination';
     ELSIF NOT coalesce(job.delivery_authorized_at < answer.listed_at AND may_have_arrived(job), false) THEN
         RETURN 'NotSentBefore';
+    ELSIF (SELECT why_untied IN ('unclear', 'skipped') FROM answer_parts WHERE id = untied[1])
+          OR (answer.rules ? 'reads_returns' AND names_only_other_rows(job, untied[1], answer.rules ->> 'query')) THEN
+        RETURN 'NotInFile';
     END IF;
     UPDATE answer_parts SET job_id = to_job, tied_by = 'person', why_untied = NULL, decided_by = person, decided_because = reason WHERE id = untied[1];
     PERFORM settle_answer(of_answer);

@@ -1,4 +1,4 @@
--- What the partner said of a file and its rows is judged in one place, and a partly accepted file is never replaced.
+-- The host judges the answers to a file from these facts, and a partly accepted file is never replaced.
 
 CREATE FUNCTION severity(result text) RETURNS integer LANGUAGE sql IMMUTABLE
     RETURN coalesce(array_position('{received,accepted,partly_accepted,refused}'::text[], result), 0);
@@ -63,29 +63,31 @@ COMMENT ON FUNCTION verdict_of_row IS 'What the partner has said of one row of a
 REVOKE ALL ON FUNCTION verdict_of_row FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION verdict_of_row TO waybill_api;
 
-CREATE FUNCTION count_named_rows(job export_jobs, parts bigint[], of_query text,
-                                 OUT accepted bigint, OUT refused bigint, OUT strangers bigint, OUT refused_strangers bigint, OUT own bigint)
-LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION tally_named_rows(job export_jobs, parts bigint[], of_query text)
+RETURNS TABLE (kind text, first_refusal bigint, last_acceptance bigint, last_receipt bigint, count bigint)
+LANGUAGE plpgsql STABLE SET work_mem = '32MB' SET jit = off AS $$
 DECLARE
     batches bigint[] := ARRAY(
         SELECT batch.id FROM public.rows_carried_by(job) JOIN public.row_batches AS batch ON batch.id = batch_id
         JOIN public.row_records AS known ON known.id = batch.record_id
         WHERE known.query = of_query AND known.retired_at IS NULL AND EXISTS (SELECT FROM public.row_entries WHERE batch_id = batch.id));
 BEGIN
-    SELECT count(*) FILTER (WHERE is_own AND worst = public.severity('accepted')), count(*) FILTER (WHERE is_own AND worst = public.severity('refused')),
-           count(*) FILTER (WHERE NOT is_own), count(*) FILTER (WHERE NOT is_own AND worst = public.severity('refused')), count(*) FILTER (WHERE is_own)
-    INTO accepted, refused, strangers, refused_strangers, own
-    FROM (SELECT max(severity) AS worst, batches = '{}' OR bool_or(severity IS NULL) AS is_own
-          FROM (SELECT row_digest, public.severity(result) FROM public.answer_rows WHERE part_id = ANY (parts) AND NOT is_group
+    RETURN QUERY
+    SELECT named.*, count(*)
+    FROM (SELECT CASE WHEN bool_or(is_group) THEN 'group' WHEN batches = '{}' OR bool_or(place IS NULL) THEN 'row' ELSE 'unknown_row' END,
+                 min(place) FILTER (WHERE result = 'refused') AS refused, max(place) FILTER (WHERE result = 'accepted') AS accepted,
+                 max(place) FILTER (WHERE result = 'received') AS received
+          FROM (SELECT said.*, part.place - 1 AS place FROM unnest(parts) WITH ORDINALITY AS part (id, place),
+                     LATERAL (SELECT row_digest, is_group, result FROM public.answer_rows WHERE part_id = part.id OFFSET 0) AS said
                 UNION ALL
-                SELECT entry.key, NULL FROM public.rows_carried_by(job) AS one
+                SELECT entry.key, NULL, NULL, NULL FROM public.rows_carried_by(job) AS one
                 JOIN public.row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
                 WHERE one.batch_id = ANY (batches) AND EXISTS (SELECT FROM public.answer_rows WHERE part_id = ANY (parts))) AS every_row
           GROUP BY row_digest) AS named
-    WHERE worst IS NOT NULL;
+    WHERE num_nonnulls(refused, accepted, received) > 0 GROUP BY 1, 2, 3, 4;
 END $$;
-COMMENT ON FUNCTION count_named_rows IS 'Counts the rows that these parts name. A stranger is a key that the job''s file did not have, which only a record of rows can show.';
-REVOKE ALL ON FUNCTION count_named_rows FROM PUBLIC;
+COMMENT ON FUNCTION tally_named_rows IS 'Counts the rows and groups that these parts name, by the positions of the parts that refuse, accept and receive them. Only a ledger can show that the job''s file did not have a row.';
+REVOKE ALL ON FUNCTION tally_named_rows FROM PUBLIC;
 
 CREATE FUNCTION count_refused_rows(of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint)
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -99,139 +101,91 @@ REVOKE ALL ON FUNCTION count_refused_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION count_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
-CREATE FUNCTION counts_of_partner(job uuid, OUT total bigint, OUT accepted bigint, OUT pending bigint, OUT refused bigint) LANGUAGE plpgsql STABLE AS $$
-BEGIN
-    SELECT max((part).counted_rows), coalesce(max((part).counted_refused), 0) INTO total, refused FROM public.parts_of_job(job);
-    SELECT (part).counted_accepted, (part).counted_pending INTO accepted, pending FROM public.parts_of_job(job)
-    WHERE num_nonnulls((part).counted_accepted, (part).counted_pending) > 0 OR (part).file_result IN ('accepted', 'partly_accepted')
-    -- A mere receipt may be listed after the decision.
-    ORDER BY (part).counted_accepted IS NOT NULL OR (part).file_result IS DISTINCT FROM 'received' DESC, listed_at DESC LIMIT 1;
-    pending := coalesce(pending, 0);
-END $$;
-COMMENT ON FUNCTION counts_of_partner IS 'The partner''s own counts of a job''s rows. A refusal always counts, and otherwise the latest decision does. The total and the accepted rows are null where the partner has not counted them.';
-REVOKE ALL ON FUNCTION counts_of_partner FROM PUBLIC;
-
 -- A plan that was made while the tables were small would read one of them again for each row.
-CREATE FUNCTION judge_answers(of_job uuid) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+CREATE FUNCTION facts_for_verdicts() RETURNS TABLE (job uuid, earlier jsonb, facts jsonb)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off SET jit = off AS $$
 DECLARE
-    job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = of_job);
-    earlier public.job_answers;
-    now public.job_answers;
-    whole record;
-    named record;
-    pending_groups bigint;
-    counted record;
-    unnamed_pending bigint;
-    counts_more boolean;
-    is_unexplained boolean;
-    has_grown boolean;
+    sent export_jobs;
 BEGIN
-    PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
-    SELECT * INTO earlier FROM public.job_answers WHERE job_id = of_job;
-    SELECT min(listed_at) FILTER (WHERE (part).file_result = 'refused') AS refused_at,
-           max(listed_at) FILTER (WHERE (part).file_result = 'accepted') AS accepted_at,
-           coalesce(bool_or((part).named_rows > (part).refusals
-                            AND EXISTS (SELECT FROM public.answer_rows WHERE part_id = (part).id AND result = 'accepted')), false) AS accepts_rows,
-           coalesce(bool_or((part).file_result = 'partly_accepted'), false) AS is_partly,
-           -- "Partly" is also said while some rows are not decided. A later acceptance of the file ends that.
-           max(CASE WHEN (part).counted_pending > 0 OR EXISTS (SELECT FROM public.answer_rows WHERE part_id = (part).id AND result = 'received')
-                    THEN listed_at ELSE 'infinity' END) FILTER (WHERE (part).file_result = 'partly_accepted') AS partly_until,
-           coalesce(bool_or((part).file_result IN ('accepted', 'partly_accepted')
-                            OR (accepts_unnamed_rows AND (part).file_result IS NULL)), false) AS accepts_the_rest,
-           coalesce(bool_or(accepts_unnamed_rows AND (part).file_result IS NULL
-                            AND NOT EXISTS (SELECT FROM public.answer_rows WHERE part_id = (part).id AND result = 'received')), false) AS accepts_unnamed_rows,
-           array_agg((part).id) AS parts, (array_agg(answer_id ORDER BY listed_at DESC))[1] AS answer_id, max(listed_at) AS answered_at
-    INTO whole FROM public.parts_of_job(of_job);
-    SELECT count(*) FILTER (WHERE result = 'refused' AND NOT is_group), count(*) FILTER (WHERE result = 'received' AND NOT is_group),
-           count(*) FILTER (WHERE result = 'refused' AND is_group), count(*) FILTER (WHERE result = 'received' AND is_group),
-           count(*) FILTER (WHERE is_disputed AND NOT is_group)
-    INTO now.refused_rows, now.pending_rows, now.refused_groups, pending_groups, now.disputed_rows FROM public.row_verdicts(of_job);
-    named := public.count_named_rows(job, whole.parts, (SELECT rules ->> 'query' FROM public.answers WHERE id = whole.answer_id));
+    FOR job IN SELECT job_id FROM pending_verdicts ORDER BY job_id FOR UPDATE SKIP LOCKED LOOP
+        PERFORM pg_advisory_xact_lock(hashtextextended(job::text, 71));
+        SELECT * INTO sent FROM export_jobs WHERE id = job;
+        earlier := (SELECT to_jsonb(one) || jsonb_build_object('refusals', coalesce(refusals, refused_rows + refused_groups))
+                    FROM job_answers AS one WHERE job_id = job);
+        WITH report AS (
+            SELECT (part).id, dense_rank() OVER (ORDER BY listed_at) AS seen_at, (part).file_result, coalesce(accepts_unnamed_rows, false) AS accepts_unnamed_rows,
+                   rules ->> 'query' AS query, rules ? 'reads_returns' AS lists_returns, named.*,
+                   EXISTS (SELECT FROM answer_parts WHERE answer_id = tied.answer_id AND grouped_by = 'unclear') AS is_incomplete,
+                   jsonb_build_object('total', (part).counted_rows, 'accepted', (part).counted_accepted, 'pending', (part).counted_pending,
+                                      'refused', (part).counted_refused) AS counts
+            FROM parts_of_job(job) AS tied, LATERAL (SELECT rules FROM answers WHERE id = tied.answer_id OFFSET 0) AS answer, LATERAL (
+                SELECT count(DISTINCT row_digest) FILTER (WHERE result = 'refused' AND NOT is_group) AS refused_rows,
+                       count(DISTINCT row_digest) FILTER (WHERE result = 'refused' AND is_group) AS refused_groups,
+                       count(*) FILTER (WHERE result = 'received') > 0 AS names_pending
+                FROM answer_rows WHERE part_id = (part).id AND result <> 'accepted') AS named)
+        SELECT jsonb_build_object('rows', sent.row_count, 'is_replacement', sent.replaces_job_id IS NOT NULL, 'reports', coalesce(reports, '[]'),
+                                  'named', ARRAY(SELECT to_jsonb(one) FROM tally_named_rows(sent, parts, query) AS one))
+        INTO facts
+        FROM (SELECT jsonb_agg(report ORDER BY seen_at, id) AS reports, array_agg(id ORDER BY seen_at, id) AS parts,
+                     (array_agg(query ORDER BY seen_at DESC))[1] AS query FROM report) AS sorted;
+        RETURN NEXT;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION facts_for_verdicts IS 'What the answers say of each job that awaits a verdict. Its locks keep that true until the transaction ends.';
+REVOKE ALL ON FUNCTION facts_for_verdicts FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION facts_for_verdicts TO waybill_api, waybill_corrector, waybill_worker;
 
-    counted := public.counts_of_partner(of_job);
-    counted.refused := greatest(counted.refused, now.refused_rows);
-    unnamed_pending := greatest(least(counted.pending, job.row_count - counted.refused - greatest(counted.accepted, named.accepted)) - now.pending_rows, 0);
-    now.pending_rows := now.pending_rows + unnamed_pending;
-    counts_more := (counted.total > job.row_count AND (whole.accepts_the_rest OR whole.accepts_rows OR counted.accepted > 0)) IS TRUE;
-    now.counts_disagree := whole.refused_at IS NULL AND (
-        counts_more OR (counted.refused > now.refused_rows AND now.refused_groups = 0)
-        OR (whole.accepts_the_rest AND named.own < job.row_count
-            AND least(counted.total, counted.accepted + counted.refused + now.pending_rows) < job.row_count) IS TRUE);
-    -- A bank may accept a file at first sight and refuse it later. But a refusal after the rows were decided may be about a
-    -- copy of the file, and that of a replacement about its original.
-    now.was_accepted := whole.accepted_at IS NOT NULL;
-    now.is_disputed := whole.refused_at IS NOT NULL
-                       AND (whole.is_partly OR whole.accepts_rows OR whole.accepts_unnamed_rows
-                            OR (now.was_accepted AND (whole.accepted_at >= whole.refused_at OR job.replaces_job_id IS NOT NULL)))
-                       -- An answer that counts more accepted rows than its refusals leave has accepted one of those too.
-                       OR EXISTS (SELECT FROM public.parts_of_job(of_job),
-                                       LATERAL (SELECT count(DISTINCT row_digest) AS refusals FROM public.answer_rows
-                                                WHERE part_id = (part).id AND result = 'refused' AND NOT is_group) AS own
-                                  WHERE own.refusals > 0 AND (part).counted_accepted > 0
-                                    AND (part).counted_accepted + own.refusals > greatest(job.row_count, (part).counted_rows));
-    -- "Partly" without a named row leaves open which rows are meant. So do a group that is not accepted, and a refused stranger.
-    is_unexplained := whole.is_partly AND now.refused_rows + now.pending_rows = 0 AND (whole.accepted_at > whole.partly_until) IS NOT TRUE
-                      AND (named.accepted = 0 OR named.accepted < job.row_count) IS TRUE;
-    now.accepts_the_rest := (whole.accepts_the_rest OR counted.accepted = job.row_count) IS TRUE AND whole.refused_at IS NULL
-                            AND now.refused_groups + pending_groups + unnamed_pending + named.refused_strangers = 0
-                            AND NOT is_unexplained AND NOT now.counts_disagree AND NOT now.is_disputed;
-    now.result := CASE
-        WHEN now.is_disputed THEN 'partly_accepted'
-        WHEN whole.refused_at IS NOT NULL THEN 'refused'
-        -- A refused file could be recorded as failed, and its rows would then leave by themselves.
-        WHEN now.refused_rows > 0 AND EXISTS (SELECT FROM public.returning_parts(of_job)) THEN 'partly_accepted'
-        WHEN named.refused > 0 AND named.refused = job.row_count AND named.accepted + now.disputed_rows = 0 AND NOT whole.is_partly THEN 'refused'
-        WHEN counted.refused > now.refused_rows AND counted.refused = job.row_count AND coalesce(counted.total, job.row_count) = job.row_count
-             AND coalesce(counted.accepted, 0) = 0 AND NOT whole.accepts_rows AND NOT whole.is_partly THEN 'refused'
-        WHEN now.refused_rows + now.refused_groups > 0 OR now.counts_disagree OR (whole.is_partly AND NOT now.accepts_the_rest AND unnamed_pending = 0) THEN 'partly_accepted'
-        WHEN now.pending_rows = 0 AND (now.accepts_the_rest OR (named.accepted > 0 AND named.accepted >= job.row_count)) THEN 'accepted'
-        ELSE 'received' END;
-    now.accepted_rows := CASE
-        WHEN now.result = 'refused' THEN 0
-        WHEN now.is_disputed OR counts_more THEN NULL
-        WHEN now.accepts_the_rest AND job.row_count IS NOT NULL THEN greatest(job.row_count - now.refused_rows - now.pending_rows, 0)
-        WHEN counted.accepted IS NOT NULL THEN greatest(least(greatest(counted.accepted, named.accepted), job.row_count - counted.refused), 0)
-        WHEN now.accepts_the_rest OR (named.accepted = 0 AND (now.refused_groups > 0 OR whole.is_partly OR now.counts_disagree)) THEN NULL
-        ELSE greatest(least(named.accepted, job.row_count - named.refused), 0) END;
-
-    now.counts_disagree := now.counts_disagree AND now.result <> 'refused';
-    now.shows_no_acceptance := now.result = 'partly_accepted' AND counted.refused + now.refused_groups > 0 AND coalesce(now.accepted_rows, 0) = 0
-                               AND NOT (now.is_disputed OR now.accepts_the_rest OR whole.is_partly OR whole.accepts_rows);
-    now.has_unplaced_doubts := named.refused_strangers + pending_groups > 0;
-    has_grown := earlier.result IS DISTINCT FROM now.result OR now.refused_rows + now.refused_groups > earlier.refused_rows + earlier.refused_groups
-                 OR now.is_disputed > earlier.is_disputed OR now.disputed_rows > earlier.disputed_rows OR now.counts_disagree > earlier.counts_disagree;
-    IF NOT has_grown AND now.has_unplaced_doubts = earlier.has_unplaced_doubts
-       AND (earlier.accepted_rows, earlier.pending_rows, earlier.accepts_the_rest, earlier.counts_disagree, earlier.shows_no_acceptance)
-       IS NOT DISTINCT FROM (now.accepted_rows, now.pending_rows, now.accepts_the_rest, now.counts_disagree, now.shows_no_acceptance) THEN
+CREATE FUNCTION record_verdict(of_job uuid, verdict jsonb, change text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    earlier job_answers := (SELECT one FROM job_answers AS one WHERE job_id = of_job);
+    now job_answers := jsonb_populate_record(earlier, verdict);
+BEGIN
+    DELETE FROM pending_verdicts WHERE job_id = of_job;
+    IF NOT FOUND OR (change = 'none' AND EXISTS (SELECT FROM parts_of_job(of_job))) THEN
         RETURN;
     ELSIF now.disputed_rows > earlier.disputed_rows THEN
-        PERFORM public.withdraw_releases(job);
+        -- A person who releases a row after its acceptance knows of it.
+        PERFORM withdraw_releases(job, array_agg(row_digest), array_agg((
+                    SELECT max((SELECT read_at FROM answers WHERE id = part.answer_id))
+                    FROM findings_about(one.row_digest) AS said JOIN answer_parts AS part ON part.id = said.part_id
+                    WHERE said.result = 'accepted' AND part.job_id = of_job)))
+        FROM row_verdicts(of_job) AS one WHERE is_disputed;
     END IF;
-    DELETE FROM public.job_answers WHERE job_id = of_job;
-    INSERT INTO public.job_answers
-    VALUES (of_job, now.result, job.row_count, now.accepted_rows, now.refused_rows, now.pending_rows, now.refused_groups, now.accepts_the_rest,
-            now.is_disputed, now.disputed_rows, now.was_accepted, whole.answer_id, whole.answered_at, CASE WHEN has_grown THEN clock_timestamp() ELSE earlier.raised_at END,
-            earlier.result IS DISTINCT FROM now.result OR earlier.needs_look, now.counts_disagree, now.shows_no_acceptance, now.has_unplaced_doubts);
-    IF has_grown AND now.result = 'partly_accepted' THEN
+    DELETE FROM job_answers WHERE job_id = of_job;
+    SELECT of_job, job.row_count, answer_id, listed_at INTO now.job_id, now.total_rows, now.answer_id, now.answered_at
+    FROM parts_of_job(of_job) ORDER BY listed_at DESC LIMIT 1;
+    -- A second reading may have taken away the job's only answer.
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    now.raised_at := CASE change WHEN 'raised' THEN clock_timestamp() ELSE earlier.raised_at END;
+    now.needs_look := earlier.result IS DISTINCT FROM now.result OR earlier.needs_look;
+    INSERT INTO job_answers SELECT (now).*;
+    IF change = 'raised' AND now.result = 'partly_accepted' THEN
         -- Without its state, an open problem is announced again.
-        INSERT INTO public.problems (tenant_id, destination_id, delivery_key) VALUES (job.tenant_id, job.destination_id, public.owed_key(job))
+        INSERT INTO problems (tenant_id, destination_id, delivery_key) VALUES (job.tenant_id, job.destination_id, owed_key(job))
         ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL
         DO UPDATE SET raised_at = excluded.raised_at, state = NULL, is_about_rows = false;
     END IF;
+    -- Otherwise only a host that fetches answers does this, and a person can record one where there is no reader.
+    PERFORM request_answer_looks() WHERE answers_added_by(of_job) IS NOT NULL;
     -- For other jobs a look does this, but a purged job has none.
     IF job.purged_at IS NOT NULL AND earlier.result IS DISTINCT FROM now.result AND (job.status = 'Completed') = (now.result = 'refused') THEN
-        PERFORM public.announce_contradiction(job.id, CASE now.result
+        PERFORM announce_contradiction(job.id, CASE now.result
             WHEN 'refused' THEN 'The partner refused a delivery that is recorded as Completed.'
             ELSE 'The partner has answered a delivery that is recorded as Failed.' END);
     END IF;
-    PERFORM public.announce('job.answered', job.tenant_id, job.destination_id, job.id, jsonb_build_object(
-        'delivery_key', job.delivery_key, 'answer', whole.answer_id, 'result', now.result, 'rows', job.row_count,
+    PERFORM announce('job.answered', job.tenant_id, job.destination_id, job.id, jsonb_build_object(
+        'delivery_key', job.delivery_key, 'answer', now.answer_id, 'result', now.result, 'rows', job.row_count,
         'accepted_rows', now.accepted_rows, 'refused_rows', now.refused_rows,
         'summary', CASE WHEN now.result = 'partly_accepted' OR now.accepted_rows > 0 THEN
                        to_char(now.accepted_rows, 'FM999,999,999,999') || ' of ' || to_char(job.row_count, 'FM999,999,999,999') || ' accepted' END));
 END $$;
-COMMENT ON FUNCTION judge_answers IS 'Adds up what the answers say of a job, and announces a change.';
-REVOKE ALL ON FUNCTION judge_answers FROM PUBLIC;
+COMMENT ON FUNCTION record_verdict IS 'Stores and announces the host''s verdict, but only for a job that awaits one.';
+REVOKE ALL ON FUNCTION record_verdict FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION record_verdict TO waybill_api, waybill_corrector, waybill_worker;
 
 CREATE FUNCTION request_answer_looks() RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN

@@ -26,6 +26,9 @@ BEGIN
         INSERT INTO logins (destination_id, holder, expires_at)
         VALUES (destination, who, clock_timestamp() + make_interval(secs => seconds))
         ON CONFLICT (destination_id) DO UPDATE SET holder = who, expires_at = excluded.expires_at;
+    ELSIF refused IS NOT NULL THEN
+        INSERT INTO logins (destination_id, cause) VALUES (destination, account || encode(presented, 'hex'))
+        ON CONFLICT (destination_id) DO UPDATE SET cause = coalesce(logins.cause, excluded.cause);
     END IF;
 END $$;
 COMMENT ON FUNCTION take_login_turn IS 'Takes or renews the turn to log in. If the login is known to be refused, it answers with that refusal instead, and with the other destination that must be resumed first, if there is one.';
@@ -39,6 +42,7 @@ BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 2)) FROM destinations WHERE id = destination;
     UPDATE logins
     SET holder = NULL, expires_at = NULL, refusal = refused,
+        cause = CASE WHEN refused IS NULL THEN cause ELSE (SELECT lower(endpoint) FROM destinations WHERE id = destination) || encode(presented, 'hex') END,
         credentials = CASE WHEN refused IS NOT NULL THEN presented END,
         refused_at = CASE WHEN refused IS NOT NULL THEN clock_timestamp() END
     WHERE destination_id = destination AND holder = who;
@@ -50,7 +54,8 @@ GRANT EXECUTE ON FUNCTION end_login_turn TO waybill_recovery, waybill_worker;
 CREATE FUNCTION forget_refused_login() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    UPDATE logins SET credentials = NULL, refusal = NULL, refused_at = NULL WHERE destination_id = NEW.id AND refusal IS NOT NULL;
+    UPDATE logins SET credentials = NULL, refusal = NULL, refused_at = NULL, cause = NULL
+    WHERE destination_id = NEW.id AND (refusal IS NOT NULL OR cause IS NOT NULL);
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION forget_refused_login IS 'Allows a new login when a person resumes the destination, or when another of our sessions turns out to have caused the refusal.';
@@ -58,3 +63,11 @@ REVOKE ALL ON FUNCTION forget_refused_login FROM PUBLIC;
 
 CREATE TRIGGER forget_refused_login AFTER UPDATE OF attention_since, one_session_until ON destinations
 FOR EACH ROW WHEN (NEW.attention_since IS NULL) EXECUTE FUNCTION forget_refused_login();
+
+CREATE FUNCTION same_refusal(destination uuid) RETURNS TABLE (other uuid, is_at_source boolean) LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT id, cause LIKE 'source %' FROM logins JOIN destinations ON id = destination_id
+    WHERE attention_since IS NOT NULL AND cause = (SELECT cause FROM logins WHERE destination_id = destination)
+$$;
+COMMENT ON FUNCTION same_refusal IS 'The destinations that wait for the same refused login as this one, which is among them.';
+REVOKE ALL ON FUNCTION same_refusal FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION same_refusal TO waybill_api;

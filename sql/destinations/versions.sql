@@ -82,6 +82,8 @@ DECLARE
     -- The files changed under this host, or since the last process that read its directory.
     is_edit boolean := occasion = 'edit' OR (occasion = 'start' AND EXISTS (
         SELECT FROM served_versions WHERE destination_id = own.destination_id AND directory = own_directory AND digest <> own.digest));
+    -- This identifies the schedules that the current transaction has removed or restored. It is not used as a time.
+    this_transaction CONSTANT timestamptz := transaction_timestamp();
 BEGIN
     removed := '{}';
     IF own.in_force_since IS NOT NULL THEN
@@ -102,10 +104,10 @@ BEGIN
     -- A schedule that a newer version had removed must not come back merely because that version's hosts are away. Other
     -- schedules may have exported its rows since, so it waits for a person, as it does after a restore.
     UPDATE schedules SET known_system = 0
-    WHERE destination_id = own.destination_id AND returned_at = transaction_timestamp()
+    WHERE destination_id = own.destination_id AND returned_at = this_transaction
       AND (SELECT chosen_at FROM destination_versions WHERE destination_id = own.destination_id AND digest = own.digest) < former.chosen_at;
     removed := ARRAY(SELECT name FROM removed_schedules
-                     WHERE destination_id = own.destination_id AND removed_at = transaction_timestamp() ORDER BY name);
+                     WHERE destination_id = own.destination_id AND removed_at = this_transaction ORDER BY name);
 
     -- Jobs and open periods from before the upgrade belong to the revision that the database had then.
     IF own.revision = (SELECT revision FROM destinations WHERE id = own.destination_id) THEN

@@ -53,7 +53,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 BEGIN
     PERFORM announce('job.contradicted', tenant_id, destination_id, id,
                      jsonb_build_object('status', status, 'delivery_key', delivery_key, 'why', why))
-    FROM export_jobs WHERE id = job;
+    FROM export_jobs WHERE id = job AND NOT was_misread(job, why);
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION announce_contradiction IS 'Announces that evidence speaks against a recorded outcome.';
@@ -82,10 +82,7 @@ REVOKE ALL ON FUNCTION announce_wait_for_approval FROM PUBLIC;
 
 CREATE VIEW event_data AS
 SELECT event.id, event.position, event.tenant_id, event.type, event.recorded_at,
-       CASE WHEN caller_is_0_3_0()
-            THEN regexp_replace(replace(event.detail::text, '"state": "rows_owed"', '"state": "failed"'),
-                                '"(state|outcome)": "rows_settled"', '"\1": "dismissed"', 'g')::jsonb
-            ELSE event.detail END || jsonb_build_object(
+       event.detail || jsonb_build_object(
            'tenant', event.tenant_id, 'destination', event.destination_id, 'job', event.job_id,
            'destination_name', (SELECT name FROM destinations WHERE id = event.destination_id),
            'file', (SELECT expected_file_name FROM export_jobs WHERE id = event.job_id)) AS data

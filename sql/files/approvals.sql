@@ -85,15 +85,6 @@ COMMENT ON FUNCTION approve_with_token IS 'Lets a kept file leave, or all files 
 REVOKE ALL ON FUNCTION approve_with_token FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION approve_with_token TO waybill_api;
 
-CREATE FUNCTION approve_kept_file(named uuid, person text, is_identified boolean, checksum bytea) RETURNS text
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-BEGIN
-    RETURN replace(approve_with_token(named, person, is_identified, checksum, NULL), 'TokenFromAuthor', 'SamePerson');
-END $$;
-COMMENT ON FUNCTION approve_kept_file IS 'The approval as hosts of 0.3.0 ask for it, which name no token.';
-REVOKE ALL ON FUNCTION approve_kept_file FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION approve_kept_file TO waybill_api;
-
 CREATE FUNCTION guard_kept_file(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     kept kept_files := (SELECT one FROM kept_files AS one WHERE job_id = changed.id);

@@ -60,13 +60,17 @@ BEGIN ATOMIC
            OR (job.attempt_id IS NOT NULL
                AND (job.publish_intended_at IS NOT NULL
                     OR NOT history_is_known(job.id, job.known_system, job.known_timeline, true))
+               -- An attempt publishes at most once, so it is over if the partner has refused that publish.
+               AND NOT EXISTS (SELECT FROM export_attempt_events AS event
+                               WHERE event.job_id = job.id AND event.attempt_id = job.attempt_id AND job.status = 'Failed'
+                                 AND event.kind = 'Finished' AND event.detail @> '{"proof": {"code": "refused_and_unchanged"}}')
                AND NOT EXISTS (SELECT FROM export_attempt_events AS event
                                WHERE event.job_id = job.id AND event.attempt_id = job.attempt_id
                                  AND event.kind = 'DeliveryEvidence'
                                  AND (event.detail @> '{"temporary_removed": true}'
                                       OR event.detail @> '{"evidence": "removal_answered", "answer": "acknowledged"}'))));
 END;
-COMMENT ON FUNCTION open_attempts IS 'Attempts of a delivery key that may still bring its file to the partner: they have not ended, or they passed the publish fence (or may have, in a database that lost commits) and the removal of their temporary file is not confirmed.';
+COMMENT ON FUNCTION open_attempts IS 'Attempts of a delivery key that may still bring its file to the partner: they have not ended, or they passed the publish fence (or may have, in a database that lost commits) and neither a refusal nor the removal of their temporary file is confirmed.';
 
 CREATE FUNCTION spent_attempts(job uuid, attempt_count integer) RETURNS integer LANGUAGE sql STABLE
 BEGIN ATOMIC

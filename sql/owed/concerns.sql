@@ -23,25 +23,18 @@ WHERE job.status = 'Queued' AND (job.member_of IS NULL OR job.replaces_job_id IS
 COMMENT ON VIEW waiting_for_people IS 'What does not go on until a person acts.';
 GRANT SELECT ON waiting_for_people TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
 
-CREATE VIEW concerns AS
-SELECT * FROM waiting_for_people
-UNION ALL
-SELECT 'unknown_outcomes', destination_id, id, delivery_key FROM export_jobs WHERE status = 'OutcomeUnknown'
-UNION ALL
-SELECT 'needs_attention', id, NULL, name FROM destinations WHERE enabled AND attention_since IS NOT NULL;
-COMMENT ON VIEW concerns IS 'What waits for people, with unknown outcomes and broken destinations.';
-GRANT SELECT ON concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
-
--- Hosts of 0.3.0 read the parts of this view by their names.
 CREATE VIEW open_concerns AS
-SELECT kind, destination_id, job_id, subject,
-       (SELECT attention_why FROM destinations WHERE id = destination_id AND kind = 'needs_attention') AS why, NULL::uuid AS answer_id
-FROM (TABLE concerns UNION ALL TABLE awaited_statements UNION ALL TABLE unclear_answers) AS concern
+SELECT kind, destination_id, job_id, subject, NULL::text AS why, NULL::uuid AS answer_id
+FROM (TABLE waiting_for_people UNION ALL TABLE awaited_statements UNION ALL TABLE unclear_answers) AS concern
 -- What a standing order is about to replace needs no person.
 WHERE (kind <> 'order_blocked'
        OR NOT EXISTS (SELECT FROM export_jobs AS job, standing_order_outlook(job) AS outlook WHERE job.id = job_id AND outlook.verdict = 'due'))
   -- These only hold up later jobs, and a retired destination gets none.
   AND NOT (kind IN ('order_blocked', 'serial_held', 'standing_order_held', 'rows_held', 'unknown_file') AND is_retired(destination_id))
+UNION ALL
+SELECT 'unknown_outcomes', destination_id, id, delivery_key, NULL, NULL FROM export_jobs WHERE status = 'OutcomeUnknown'
+UNION ALL
+SELECT 'needs_attention', id, NULL, name, attention_why, NULL FROM destinations WHERE enabled AND attention_since IS NOT NULL
 UNION ALL
 SELECT 'needs_attention', id, NULL, name, why, NULL
 FROM destinations, LATERAL (SELECT disabled_by_recovery(id) WHERE NOT enabled) AS recovery (why) WHERE NOT enabled AND why IS NOT NULL

@@ -62,12 +62,6 @@ DECLARE
     added record;
     joined bigint;
 BEGIN
-    -- Such a host finds less, and would end what a newer one has just recorded.
-    IF caller_is_0_3_0() AND EXISTS (
-        SELECT FROM hosts WHERE 'upkeep' = ANY (roles) AND version !~ '^0\.[123]\.' AND stopped_at IS NULL
-                            AND seen_at > clock_timestamp() - interval '30 seconds') THEN
-        RETURN;
-    END IF;
     PERFORM lock_incidents();
     WITH gone AS (
         DELETE FROM findings

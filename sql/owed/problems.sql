@@ -100,7 +100,7 @@ BEGIN
         PERFORM announce_closed_problem(problem);
         PERFORM wake_set(of_set);
         -- A dispute about one job hides what has gone wrong with another, and that still needs a person.
-        IF (SELECT state FROM delivery_state(tenant, problem.delivery_key)) IN ('unknown', 'failed', 'rejected', 'overdue') THEN
+        IF (SELECT state FROM delivery_state(tenant, problem.delivery_key)) IN ('unknown', 'failed', 'rejected', 'overdue', 'rows_refused') THEN
             INSERT INTO problems (tenant_id, destination_id, delivery_key, incidents)
             VALUES (tenant, problem.destination_id, problem.delivery_key, problem.incidents);
             outcome := 'AnotherIsOpen';

@@ -6,7 +6,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 COMMENT ON FUNCTION latest_contradiction IS 'The sentence with which evidence against a job''s outcome was last announced.';
 REVOKE ALL ON FUNCTION latest_contradiction FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION latest_contradiction TO waybill_api, waybill_recovery;
+GRANT EXECUTE ON FUNCTION latest_contradiction TO waybill_api, waybill_corrector, waybill_reader, waybill_recovery;
 
 CREATE FUNCTION file_state(tenant uuid, key text, OUT state text, OUT job uuid, OUT is_late boolean)
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -27,11 +27,14 @@ BEGIN
     SELECT one.id INTO job
     FROM export_jobs AS one JOIN events ON events.job_id = one.id
     WHERE one.tenant_id = tenant AND one.delivery_key = ANY (keys) AND events.type = 'job.contradicted' AND events.detail ->> 'status' = one.status
+      AND NOT was_misread(one.id, events.detail ->> 'why')
       AND NOT EXISTS (SELECT FROM problems AS dismissed
                       WHERE dismissed.tenant_id = tenant AND dismissed.delivery_key = key AND dismissed.closed_as = 'dismissed'
                         AND dismissed.state = 'contradicted' AND dismissed.raised_at >= events.recorded_at)
-    ORDER BY events.id DESC LIMIT 1;
-    IF FOUND THEN
+    -- A refused file of a set whose rows are sent again must not hide a refusal of another file.
+    ORDER BY cardinality(keys) > 1 AND was_released_whole(one.id), events.id DESC LIMIT 1;
+    IF FOUND AND NOT (cardinality(keys) > 1 AND was_released_whole(job)
+                      AND EXISTS (SELECT FROM export_jobs WHERE tenant_id = tenant AND delivery_key = ANY (keys) AND has_open_refusals(id))) THEN
         state := 'contradicted';
         RETURN;
     END IF;
@@ -112,10 +115,6 @@ BEGIN
         state := 'rows_to_follow';
     END IF;
     is_late := file.is_late AND state = file.state;
-    IF state <> file.state AND caller_is_0_3_0() THEN
-        -- With these states, such a host neither announces the problem nor closes it.
-        state := CASE state WHEN 'rows_settled' THEN 'dismissed' ELSE 'waiting' END;
-    END IF;
 END $$;
 COMMENT ON FUNCTION delivery_state IS 'How a delivery stands as a whole, and which of its jobs shows that. The console, the doctor, the metrics and the messages all take their answer from here. is_late: it is still owed, and has missed its deadline.';
 REVOKE ALL ON FUNCTION delivery_state FROM PUBLIC;

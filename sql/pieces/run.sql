@@ -70,7 +70,7 @@ COMMENT ON FUNCTION next_step_of_run IS 'What a queued run does once none of its
 REVOKE ALL ON FUNCTION next_step_of_run FROM PUBLIC;
 
 CREATE FUNCTION troubled_pieces(run export_jobs, most integer) RETURNS TABLE (job uuid, delivery_key text, name text, state text)
-LANGUAGE plpgsql STABLE ROWS 5 AS $$
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp ROWS 5 AS $$
 DECLARE
     problem uuid;
 BEGIN
@@ -88,6 +88,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION troubled_pieces IS 'The first pieces of a run that need a person.';
 REVOKE ALL ON FUNCTION troubled_pieces FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION troubled_pieces TO waybill_api, waybill_corrector, waybill_reader;
 
 CREATE FUNCTION describe_pieces(own export_jobs) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off SET enable_seqscan = off AS $$
@@ -136,7 +137,7 @@ BEGIN
         WHEN pieces -> 'problems' <> '[]' THEN pieces #>> '{problems,0,state}'
         WHEN state NOT IN ('delivered', 'rows_settled') THEN state
         WHEN pieces -> 'under_way' <> '0' THEN 'waiting'
-        WHEN pieces_owe_rows(run) THEN CASE WHEN caller_is_0_3_0() THEN 'waiting' ELSE 'rows_to_follow' END
+        WHEN pieces_owe_rows(run) THEN 'rows_to_follow'
         WHEN pieces -> 'unsent' <> '0' OR EXISTS (
             SELECT FROM export_jobs AS piece WHERE piece_of = run AND (
                 SELECT true FROM problems AS one WHERE tenant_id = tenant AND delivery_key = piece.delivery_key

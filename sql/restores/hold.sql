@@ -98,8 +98,12 @@ CROSS JOIN LATERAL blocking_file(job) AS file
 WHERE destination.contract ->> 'overwrites_last' IS NOT NULL AND file.adopted_by IS NULL AND NOT file.overtaken
 UNION ALL
 SELECT 'rows_held', destination_id, NULL,
-       CASE why WHEN 'restored' THEN 'rows that left after the backup' ELSE 'rows that left before the row_key' END
+       CASE why WHEN 'restored' THEN 'rows that left after the backup' ELSE 'rows that were sent or written off earlier' END
 FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL) AS keyed, why_rows_wait(destination_id) AS why
-WHERE why IN ('restored', 'earlier_files') AND (why = 'restored' OR (SELECT enabled FROM destinations WHERE id = destination_id));
-COMMENT ON VIEW awaited_statements IS 'Standing orders that must be given again after a restore, files that block a destination until they are adopted or removed, and records of rows that a person must confirm. Its columns are those of the view concerns.';
+WHERE why IN ('restored', 'earlier_files') AND (why = 'restored' OR (SELECT enabled FROM destinations WHERE id = destination_id))
+  -- After a recovery, the hosts end this wait by themselves, once they have read the partner's answers.
+  AND NOT (why = 'restored' AND NOT installation_is_held() AND EXISTS (
+      SELECT FROM recovered_losses JOIN accepted_losses ON id = loss_id
+      WHERE destination_id = ANY (awaits_answers) AND recorded_at > statement_timestamp() - interval '1 hour'));
+COMMENT ON VIEW awaited_statements IS 'Standing orders that must be given again after a restore, files that block a destination until they are adopted or removed, and records of rows that a person must confirm. Its columns are those of the view waiting_for_people.';
 GRANT SELECT ON awaited_statements TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;

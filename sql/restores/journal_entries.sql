@@ -15,20 +15,27 @@ COMMENT ON FUNCTION journal_row_parts IS 'Divides the rows of a job''s file into
 REVOKE ALL ON FUNCTION journal_row_parts FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION journal_row_parts TO waybill_worker;
 
+CREATE FUNCTION packed_rows(batch bigint, chunk integer, positions int4multirange) RETURNS text LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (SELECT replace(encode(string_agg(uuid_send(key) || int8send(coalesce(digest, 0)) || int4send(position), ''), 'base64'), E'\n', '')
+            FROM row_entries WHERE batch_id = batch AND position >> 14 = chunk AND position <@ positions);
+END $$;
+COMMENT ON FUNCTION packed_rows IS 'Some entries of a batch, in Base64. A row takes 28 bytes: the digests of its key and its values, and its position.';
+REVOKE ALL ON FUNCTION packed_rows FROM PUBLIC;
+
 CREATE FUNCTION journal_rows(named uuid, batch bigint, chunk integer) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     carried int4multirange := (SELECT positions FROM export_jobs AS job, rows_carried_by(job) WHERE id = named AND batch_id = batch);
 BEGIN
     RETURN format('{"rows":"%s","amounts":[%s]%s}',
-        (SELECT replace(encode(string_agg(uuid_send(key) || int8send(coalesce(digest, 0)) || int4send(position), ''), 'base64'), E'\n', '')
-         FROM row_entries WHERE batch_id = batch AND position >> 14 = chunk AND position <@ carried),
+        packed_rows(batch, chunk, carried),
         (SELECT string_agg(format('[%s,"%s",%s]', position, amount, to_json(currency)), ',') FROM row_amounts
          WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ carried),
         (SELECT ',"labels":"' || replace(encode(string_agg(uuid_send(label) || int8send(file) || int4send(position) || int4send(member), ''), 'base64'), E'\n', '') || '"'
          FROM row_labels WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ carried));
 END $$;
-COMMENT ON FUNCTION journal_rows IS 'One part of a file''s rows, as JSON. A row takes 28 bytes: the digests of its key and its values, and its position. A label takes 32.';
+COMMENT ON FUNCTION journal_rows IS 'One part of a file''s rows, as JSON. A label takes 32 bytes.';
 REVOKE ALL ON FUNCTION journal_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION journal_rows TO waybill_worker;
 
@@ -57,7 +64,7 @@ BEGIN
         'delivery', delivery,
         'events', ARRAY(SELECT one FROM export_attempt_events AS one WHERE job_id = job.id AND attempt_id = job.attempt_id ORDER BY id),
         'requests', ARRAY(SELECT one FROM idempotency_keys AS one
-                          WHERE answer ->> 'job' = job.id::text AND operation IN ('create', 'job.resend', 'destination.run_now')),
+                          WHERE answer ->> 'job' = job.id::text AND operation IN ('create', 'job.resend', 'action.resend', 'destination.run_now')),
         'name', (SELECT one FROM final_name_uses AS one WHERE job_id = job.id),
         'turn', (SELECT one FROM turns AS one WHERE original_job_id = job.id),
         'content', (SELECT one FROM content_digests AS one WHERE job_id = job.id),

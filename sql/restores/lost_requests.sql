@@ -10,9 +10,10 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     SELECT max(entry.id), coalesce(jsonb_agg(jsonb_build_object(
                'job', coalesce(job.id, line), 'attempt', line, 'part', 'request', 'at', recorded_at,
                'content', jsonb_build_object('entry', entry, 'destination', destination.id, 'key', job.delivery_key,
+                                             'write_off', CASE WHEN action IN ('write_off_rows', 'resend_rows') THEN journal_write_off(entry.detail) END,
                                              'run', CASE WHEN job.occurrence IS NOT NULL AND action IN ('job.cancel', 'job.give_up', 'job.dismiss', 'job.edit')
                                                          THEN journal_job(job) - 'turn' - 'kept' - 'uploads' - 'name' END)) ORDER BY entry.id)
-           FILTER (WHERE action IN ('refusing_answer', 'add_answer') OR origin IS NOT NULL AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore') AND CASE
+           FILTER (WHERE action IN ('refusing_answer', 'add_answer', 'write_off_rows', 'resend_rows') OR origin IS NOT NULL AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore') AND CASE
                WHEN action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now') THEN job.id IS NOT NULL AND job.publish_intended_at IS NULL
                WHEN action = 'job.cancel' THEN coalesce(job.cancellation_request_id, job.stop_request_id) IS NOT NULL
                WHEN action = 'job.edit' THEN job.version > 1
@@ -23,7 +24,11 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                WHEN action = 'destination.enable' THEN destination.enabled
                WHEN action IN ('destination.state_serial', 'job.give_up', 'row.release') THEN coalesce(outcome IN ('Counting', 'Held', 'GivenUp', 'Released', 'NotKnown'), true)
                ELSE action IN ('job.cancel_many', 'job.dismiss', 'job.correct', 'job.reconcile', 'schedule.skip_period', 'token.revoke') END), '[]')
-    FROM (SELECT * FROM audit WHERE id > (SELECT audit_copied_to FROM journals WHERE id = journal) ORDER BY id LIMIT 5000) AS entry
+    -- A call takes at most ten megabytes of rows.
+    FROM (SELECT (one).* FROM (SELECT one, sum(upper(positions) - lower(positions)) OVER (ORDER BY id) AS rows
+                               FROM audit AS one, CAST(CASE WHEN action IN ('write_off_rows', 'resend_rows') THEN detail ->> 'positions' END AS int4multirange) AS positions
+                               WHERE id > (SELECT audit_copied_to FROM journals WHERE id = journal) ORDER BY id LIMIT 5000) AS next
+          WHERE coalesce(rows, 0) <= 250000) AS entry
     CROSS JOIN request_line_id(entry.id, recorded_at) AS line
     CROSS JOIN CAST(CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target END AS uuid) AS subject
     LEFT JOIN destinations AS named ON named.id = coalesce(subject, (SELECT id FROM destinations WHERE (tenant_id, name) = (entry.tenant_id, target)))
@@ -54,7 +59,7 @@ LANGUAGE sql STABLE AS $$
                content ->> 'run' IS NOT NULL AS is_scheduled
         FROM journal_lines AS line CROSS JOIN jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
         LEFT JOIN export_jobs AS job ON job.id = job_id
-        WHERE part = 'request' AND action NOT IN ('refusing_answer', 'add_answer') AND recorded_at > last_acceptance())
+        WHERE part = 'request' AND action NOT IN ('refusing_answer', 'add_answer', 'write_off_rows', 'resend_rows') AND recorded_at > last_acceptance())
     SELECT attempt_id, entry, destination, key,
            action IN ('job.cancel', 'job.edit', 'row.skip', 'row.decide', 'destination.pause', 'destination.retire', 'destination.state_serial')
            OR (action = 'job.cancel_many' OR action = 'job.give_up' AND coalesce(status IN ('Queued', 'Running'), is_scheduled)) IS TRUE
@@ -66,11 +71,23 @@ LANGUAGE sql STABLE AS $$
             NOT EXISTS (SELECT FROM deliveries WHERE tenant_id = (entry).tenant_id AND delivery_key = key)
             AND job_id NOT IN (SELECT job_id FROM lost WHERE action = 'job.cancel')
         WHEN action IN ('job.cancel', 'job.edit') THEN coalesce(status IN ('Queued', 'Running'), is_scheduled)
+        -- Its rows are written off again, and no job of it can still be sent.
+        WHEN action IN ('row.skip', 'row.decide', 'job.give_up') AND NOT coalesce(status IN ('Queued', 'Running'), is_scheduled) THEN (
+            SELECT bool_and(is_returned) FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS noted
+            WHERE part = 'request' AND noted.action = 'write_off_rows' AND noted.target = destination::text AND noted.actor = (entry).actor
+              AND noted.recorded_at BETWEEN (entry).recorded_at AND (entry).recorded_at + interval '30 minutes'
+              AND noted.detail -> 'reason' = (entry).detail -> 'reason'
+              AND coalesce((entry).detail #>> '{stated,rows}', 'written_off') = 'written_off') IS NOT TRUE
         WHEN action = 'job.reconcile' THEN status = 'OutcomeUnknown'
-        -- A later file has taken the released rows. To release them again would send them twice.
-        WHEN action = 'row.release' THEN NOT EXISTS (
-            SELECT FROM row_records AS known JOIN row_batches ON record_id = known.id
-            WHERE destination_id = destination AND kind = 'file' AND began_at > (entry).recorded_at)
+        -- If a later file has taken released rows, to release them again would send them twice. The journals of 0.4.0 lack these rows.
+        WHEN action = 'row.release' THEN (
+            SELECT CASE WHEN EXISTS (SELECT FROM row_records AS known JOIN row_batches ON record_id = known.id
+                                     WHERE destination_id = destination AND kind = 'file' AND began_at > (entry).recorded_at)
+                        THEN bool_and(is_withheld) IS TRUE ELSE bool_or(is_withheld) IS NOT FALSE END
+            FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS noted, journaled_rows(content -> 'write_off') AS one,
+                 coalesce((holder_of_row(one.key)).began_at < noted.recorded_at, false) AS is_withheld
+            WHERE part = 'request' AND noted.action = 'resend_rows' AND noted.target = destination::text AND noted.detail -> 'reason' = (entry).detail -> 'reason'
+              AND noted.recorded_at BETWEEN (entry).recorded_at AND (entry).recorded_at + interval '30 minutes')
         WHEN action IN ('destination.pause', 'destination.retire', 'destination.enable') THEN
             (action = 'destination.retire' OR is_returned OR (SELECT enabled = (action = 'destination.pause') FROM destinations WHERE id = destination))
             AND NOT EXISTS (SELECT FROM lost WHERE destination = own.destination AND (entry).recorded_at > (own.entry).recorded_at

@@ -51,9 +51,13 @@ BEGIN
     ALTER TABLE export_jobs DISABLE TRIGGER USER;
     ALTER TABLE export_attempt_events DISABLE TRIGGER USER;
     ALTER TABLE final_names DISABLE TRIGGER USER;
-    FOR line IN SELECT * FROM journal_lines WHERE part = 'publish' AND NOT is_returned AND fenced_at > last_acceptance() ORDER BY fenced_at LOOP
+    FOR line IN
+        SELECT one.* FROM journal_lines AS one,
+             coalesce(fenced_at, CASE WHEN content #>> '{entry,action}' IN ('write_off_rows', 'resend_rows') THEN (content #>> '{entry,recorded_at}')::timestamptz END) AS at
+        WHERE part IN ('publish', 'request') AND NOT is_returned AND at > last_acceptance() ORDER BY at
+    LOOP
         BEGIN
-            PERFORM return_delivery(line);
+            PERFORM CASE line.part WHEN 'publish' THEN return_delivery(line) ELSE return_write_off(line) END;
         EXCEPTION
             WHEN SQLSTATE 'WB030' THEN
                 obstacles := obstacles || jsonb_build_object(line.attempt_id, SQLERRM);
@@ -79,7 +83,7 @@ BEGIN
     SET CONSTRAINTS ALL DEFERRED;
     RETURN obstacles;
 END $$;
-COMMENT ON FUNCTION return_deliveries IS 'Puts the publishes that were handed in on record, and says for each attempt that stays out why it does.';
+COMMENT ON FUNCTION return_deliveries IS 'Puts the publishes and write-offs that were handed in on record, and says for each attempt that stays out why it does.';
 REVOKE ALL ON FUNCTION return_deliveries FROM PUBLIC;
 
 CREATE FUNCTION trust_records(of_destinations uuid[]) RETURNS void LANGUAGE sql AS $$
@@ -171,7 +175,7 @@ CREATE FUNCTION return_journaled() RETURNS bigint LANGUAGE plpgsql SECURITY DEFI
 DECLARE
     waiting bigint := (SELECT count(*) FROM journaled_deliveries() WHERE NOT is_returned);
 BEGIN
-    IF waiting > 0 THEN
+    IF waiting > 0 OR EXISTS (SELECT FROM journal_lines WHERE part = 'request' AND content #>> '{entry,action}' IN ('write_off_rows', 'resend_rows') AND NOT is_returned) THEN
         PERFORM lock_for_recovery();
         PERFORM return_deliveries() WHERE installation_is_held();
     END IF;
@@ -221,6 +225,8 @@ BEGIN
               -- A trigger or an acknowledgment often adds an ending to the file's name.
               AND NOT EXISTS (SELECT FROM ours WHERE name = regexp_replace(listed.name, '\.[^.]*$', '')) ORDER BY 1),
         'ended_jobs', ARRAY(SELECT id FROM export_jobs WHERE id = ANY (were_open) AND status NOT IN ('Queued', 'Running', 'Delivering') ORDER BY id),
+        'written_off_rows', (SELECT count(*) FROM journal_lines, journaled_rows(content -> 'write_off')
+                             WHERE part = 'request' AND is_returned AND content #>> '{entry,action}' = 'write_off_rows'),
         'open_periods', (SELECT count(*) FROM open_periods WHERE closed_at IS NULL))
     INTO plan;
     IF has_all_hosts AND obstacles = '{}' AND plan -> 'unjournaled' = '[]' AND (ignores_files OR plan -> 'unknown_files' = '[]')

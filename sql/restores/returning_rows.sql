@@ -14,6 +14,7 @@ BEGIN
     FROM unnest(keys, digests) AS one (key, digest),
          LATERAL (SELECT batch_id FROM row_entries WHERE key = one.key AND is_current
                                                      AND (own.send = 'once' OR (own.send = 'changes' AND digest = one.digest)) LIMIT 1) AS entry
+    WHERE own.kind <> 'skip'
     GROUP BY batch_id HAVING (SELECT batch_has_arrived(earlier) AND began_at < own.began_at
                                      AND id NOT IN (SELECT same.id FROM export_jobs AS job, batches_of_delivery(tenant_id, delivery_key) AS same WHERE job.id = own.job_id)
                               FROM row_batches AS earlier WHERE id = batch_id);
@@ -36,28 +37,37 @@ END $$;
 COMMENT ON FUNCTION return_entries IS 'Gives a batch one part of its rows again, whichever batch has them in the backup.';
 REVOKE ALL ON FUNCTION return_entries FROM PUBLIC;
 
-CREATE FUNCTION return_batch(job export_jobs, written jsonb) RETURNS integer LANGUAGE plpgsql AS $$
+CREATE FUNCTION return_ledger(destination uuid, written jsonb) RETURNS row_records LANGUAGE plpgsql AS $$
 DECLARE
-    was row_records := jsonb_populate_record(NULL::row_records, written -> 'record');
-    taken row_batches := jsonb_populate_record(NULL::row_batches, written -> 'batch');
-    parts text[] := ARRAY(SELECT jsonb_array_elements_text(written -> 'parts'));
+    was row_records := jsonb_populate_record(NULL::row_records, written);
     known row_records;
-    own row_batches;
-    keys uuid[];
 BEGIN
-    -- A record that is newer than the backup was made again, with another secret.
+    -- A ledger that is newer than the backup was made again, with another secret.
     SELECT * INTO known FROM row_records AS one
-    WHERE destination_id = job.destination_id
+    WHERE destination_id = destination
       AND (secret = was.secret OR ((query, row_key) = (was.query, was.row_key) AND NOT EXISTS (SELECT FROM row_batches WHERE record_id = one.id)))
     ORDER BY secret = was.secret DESC LIMIT 1;
-    IF NOT FOUND THEN
-        RETURN NULL;
-    END IF;
     UPDATE row_records
     SET (secret, receiver, sources, key_type, checked_since, scopes_past_purge, lacks_earlier_files, question)
       = (was.secret, was.receiver, was.sources, was.key_type, greatest(was.checked_since, CASE WHEN secret = was.secret THEN checked_since END),
          was.scopes_past_purge, was.lacks_earlier_files, CASE WHEN question = 'takeover' THEN question END)
     WHERE id = known.id;
+    RETURN known;
+END $$;
+COMMENT ON FUNCTION return_ledger IS 'Finds the ledger that a journal describes, and gives it the state that it had then. Null if there is none.';
+REVOKE ALL ON FUNCTION return_ledger FROM PUBLIC;
+
+CREATE FUNCTION return_batch(job export_jobs, written jsonb) RETURNS integer LANGUAGE plpgsql AS $$
+DECLARE
+    taken row_batches := jsonb_populate_record(NULL::row_batches, written -> 'batch');
+    parts text[] := ARRAY(SELECT jsonb_array_elements_text(written -> 'parts'));
+    known row_records := return_ledger(job.destination_id, written -> 'record');
+    own row_batches;
+    keys uuid[];
+BEGIN
+    IF known.id IS NULL THEN
+        RETURN NULL;
+    END IF;
     SELECT * INTO own FROM row_batches WHERE job_id = taken.job_id AND attempt_id = taken.attempt_id AND record_id = known.id AND began_at = taken.began_at;
     IF NOT FOUND THEN
         INSERT INTO row_batches (record_id, kind, job_id, attempt_id, send, began_at, scope_digest, since, counts_debts, period_end, max_rows)
@@ -82,7 +92,7 @@ BEGIN
     WHERE EXISTS (SELECT FROM uploads WHERE id = upload_id) ON CONFLICT DO NOTHING;
     PERFORM return_entries(own, content) FROM journal_lines WHERE attempt_id = job.attempt_id AND part = ANY (parts);
     RETURN CASE WHEN cardinality(parts) = (SELECT count(*) FROM journal_lines WHERE attempt_id = job.attempt_id AND part = ANY (parts))
-                 -- No journal has the rows that a person has skipped or written off.
+                 -- The journals may lack a write-off, and those of 0.4.0 have none.
                  AND (written ->> 'last_skip' IS NULL OR EXISTS (
                       SELECT FROM row_batches WHERE record_id = known.id AND kind = 'skip' AND built_at >= (written ->> 'last_skip')::timestamptz))
                  -- If a journal comes late, an older version of a row has just taken the place of a newer one.

@@ -24,7 +24,8 @@ BEGIN
                    WHEN fate = 'in_doubt' OR answers.is_disputed THEN 'in_doubt'
                    WHEN fate IS DISTINCT FROM 'arrived' THEN 'owed'
                    WHEN answers.result = 'refused' THEN 'refused'
-                   WHEN EXISTS (SELECT FROM events WHERE job_id = (carrier.job).id AND type = 'job.contradicted' AND detail ->> 'status' = 'Completed')
+                   WHEN EXISTS (SELECT FROM events WHERE job_id = (carrier.job).id AND type = 'job.contradicted' AND detail ->> 'status' = 'Completed'
+                                  AND NOT was_misread(job_id, detail ->> 'why'))
                        THEN 'in_doubt'
                    ELSE 'delivered' END AS standing
         FROM row_batches AS batch
@@ -67,7 +68,7 @@ BEGIN
         RETURN NULL;
     END IF;
     INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon)
-    SELECT of_record, 'balance', known.send, false, scope, (asked ->> 'period_end')::timestamptz, next,
+    SELECT of_record, 'balance', known.send, false, scope, (asked ->> 'period_end')::timestamptz, watermark(of_record, scope),
            least(next, greatest(clock_timestamp() - reach, clear_of_purge(known)))
     FROM delivered_until(of_record, scope) AS next RETURNING * INTO own;
     RETURN jsonb_build_object('batch', own.id, 'delivered_until', own.since, 'horizon', own.horizon,
@@ -78,54 +79,98 @@ REVOKE ALL ON FUNCTION begin_balance FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION begin_balance TO waybill_worker;
 
 CREATE FUNCTION balance_rows(named bigint, is_ordinary boolean, keys uuid[], digests bigint[], amounts numeric[], currencies text[],
-                             OUT tallies jsonb, OUT found_places integer[])
+                             OUT tallies jsonb, OUT found_places integer[], OUT changed_amounts jsonb)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET work_mem = '32MB' AS $$
 DECLARE
     own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
     reason text := CASE WHEN is_ordinary THEN 'due'
                         WHEN own.horizon < (SELECT checked_since FROM row_records WHERE id = own.record_id) THEN 'unsure' ELSE 'late' END;
+    owed_places integer[];
     owed uuid[];
     versions bigint[];
 BEGIN
     WITH judged AS MATERIALIZED (
         SELECT place, standing, digest <> digests[place] AS differs,
+               -- A row whose values are unchanged has the amount with which it was sent.
+               job IS NOT NULL AND standing <> 'owed' AND digest IS DISTINCT FROM digests[place] AND cardinality(amounts) > 0 AS needs_ledger,
                -- A file that was built since the balance began may have a newer version than the balance sees.
                standing IS NULL OR coalesce(own.send = 'changes' AND digest <> digests[place] AND built_at < own.began_at
                                             AND (standing = 'delivered' OR NOT has_come_back(
                                                 keys[place], (SELECT batch_id FROM row_entries WHERE key = keys[place] AND is_current))), false) AS is_new
-        FROM standing_of_rows(keys))
-    SELECT ARRAY(SELECT place FROM judged WHERE is_new), (
+        FROM standing_of_rows(keys)),
+    priced AS MATERIALIZED (
+        SELECT one.*, CASE WHEN needs_ledger THEN (
+                   SELECT (SELECT sent FROM row_amounts AS sent WHERE batch_id = entry.batch_id AND position = entry.position)
+                   FROM row_entries AS entry WHERE key = keys[place] AND is_current) END AS sent
+        FROM (SELECT array_agg(CASE WHEN is_new THEN 'owed' ELSE standing END) AS standings, array_agg(differs) AS differences, array_agg(needs_ledger) AS needs
+              FROM (SELECT * FROM judged ORDER BY place) AS sorted) AS listed,
+             unnest(standings, differences, needs, amounts, currencies) WITH ORDINALITY AS one (standing, differs, needs_ledger, amount, currency, place))
+    SELECT ARRAY(SELECT place FROM judged WHERE is_new),
+           ARRAY(SELECT place FROM judged
+                 WHERE is_new OR CASE WHEN standing <> 'delivered' THEN EXISTS (SELECT FROM findings_about(keys[place]) WHERE result = 'refused') END), (
         SELECT jsonb_agg(tally) FROM (
-            SELECT standing, currency, count(*) AS rows, sum(amount)::text AS sum, count(*) FILTER (WHERE differs AND own.send = 'once') AS with_other_values
-            FROM (SELECT array_agg(CASE WHEN is_new THEN 'owed' ELSE standing END) AS standings, array_agg(differs) AS differences
-                  FROM (SELECT * FROM judged ORDER BY place) AS sorted) AS listed,
-                 unnest(standings, differences, amounts, currencies) AS one (standing, differs, amount, currency)
-            GROUP BY standing, currency) AS tally)
-    INTO found_places, tallies;
-    IF found_places = '{}' THEN
+            SELECT standing, CASE WHEN needs_ledger AND standing <> 'owed' THEN (sent).currency ELSE currency END AS currency, count(*) AS rows,
+                   sum(CASE WHEN needs_ledger AND standing <> 'owed' THEN (sent).amount ELSE amount END)::text AS sum,
+                   count(*) FILTER (WHERE differs AND own.send = 'once' AND standing IN ('delivered', 'written_off')) AS with_other_values
+            FROM priced GROUP BY 1, 2) AS tally), (
+        SELECT coalesce(jsonb_object_agg(place, ARRAY[(sent).amount::text, (sent).currency]), '{}') FROM priced
+        WHERE standing <> 'on_its_way' AND (sent).amount IS NOT NULL AND ((sent).amount, (sent).currency) IS DISTINCT FROM (amount, currency))
+    INTO owed_places, found_places, tallies, changed_amounts;
+    IF owed_places = '{}' THEN
         RETURN;
     END IF;
     -- Builds wait only for this part.
     PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
-    SELECT array_agg(keys[place]), array_agg(digests[place]) INTO owed, versions FROM unnest(found_places) AS place;
+    SELECT array_agg(keys[place]), array_agg(digests[place]) INTO owed, versions FROM unnest(owed_places) AS place;
     UPDATE row_debts SET seen_by = named, is_missing = false, why = CASE WHEN why <> 'due' THEN why WHEN is_ordinary THEN 'due' ELSE 'late' END
     WHERE key = ANY (owed) AND (why IN ('late', 'unsure') OR (why = 'due' AND is_missing));
     PERFORM add_debts(own, owed, versions, reason);
     PERFORM follow_debts(own.record_id, owed);
 END $$;
-COMMENT ON FUNCTION balance_rows IS 'Counts rows by how they stand, and records those as owed that no file has. is_ordinary says that the next run would return them.';
+COMMENT ON FUNCTION balance_rows IS 'Counts rows by how they stand, and records those as owed that no file has. is_ordinary says that the next run would return them. found_places are the owed and the refused rows.';
 REVOKE ALL ON FUNCTION balance_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION balance_rows TO waybill_worker;
 
-CREATE FUNCTION name_debts(named bigint, names jsonb) RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION report_old_rows(named bigint, keys uuid[], digests bigint[]) RETURNS uuid[]
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    report row_batches;
+    reason text;
+    unsent uuid[];
+    versions bigint[];
+BEGIN
+    SELECT CASE WHEN own.since < checked_since THEN 'unsure' ELSE 'late' END INTO reason FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
+    -- A row that was reported before keeps waiting, even if its values have changed.
+    SELECT array_agg(key), array_agg(digests[place]) INTO unsent, versions FROM verdicts_on_offer(own, keys, digests) AS one
+    WHERE verdict IN ('take', 'defer') AND coalesce((SELECT why = 'late' FROM row_debts WHERE key = one.key), true);
+    IF unsent IS NULL THEN
+        RETURN '{}';
+    END IF;
+    INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon, built_at, has_debts)
+    VALUES (own.record_id, 'balance', own.send, false, own.scope_digest, own.period_end, own.since, own.since, clock_timestamp(), true)
+    RETURNING * INTO report;
+    INSERT INTO row_debts (key, batch_id, owed_by, digest, why, seen_by)
+    SELECT DISTINCT ON (key) key, report.id, (SELECT span_of(report)), digest, reason, report.id FROM unnest(unsent, versions) AS one (key, digest)
+    ON CONFLICT (key) DO UPDATE SET digest = excluded.digest;
+    RETURN unsent;
+END $$;
+COMMENT ON FUNCTION report_old_rows IS 'Takes rows that a build has met beyond the usual lookback. It returns those that are neither sent nor owed, and records them as a balance would.';
+REVOKE ALL ON FUNCTION report_old_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION report_old_rows TO waybill_worker;
+
+CREATE FUNCTION name_rows(named bigint, names jsonb) RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
     UPDATE row_debts SET words = ARRAY(SELECT jsonb_array_elements_text(names -> key::text))
     WHERE key = ANY (ARRAY(SELECT jsonb_object_keys(names)::uuid)) AND words IS NULL;
+    UPDATE answer_rows SET row_key = ARRAY(SELECT jsonb_array_elements_text(names -> row_digest::text))
+    WHERE row_digest = ANY (ARRAY(SELECT jsonb_object_keys(names)::uuid)) AND result = 'refused' AND words IS NOT NULL
+      AND coalesce(row_key = '{}', to_jsonb(words) <> names -> row_digest::text);
 END $$;
-COMMENT ON FUNCTION name_debts IS 'Stores the keys of owed rows that a balance has found.';
-REVOKE ALL ON FUNCTION name_debts FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION name_debts TO waybill_worker;
+COMMENT ON FUNCTION name_rows IS 'Stores the keys that a balance has found: of owed rows, and of refused rows that the partner names by a label.';
+REVOKE ALL ON FUNCTION name_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION name_rows TO waybill_worker;
 
 CREATE FUNCTION finish_balance(named bigint) RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     UPDATE row_batches SET built_at = clock_timestamp() WHERE id = named AND kind = 'balance'

@@ -215,7 +215,8 @@ DECLARE
     disputed_at timestamptz := (SELECT max(recorded_at) FROM events WHERE job_id = of_job AND type = 'job.contradicted');
 BEGIN
     -- An entry that is neither current nor released has a newer version, which has taken over.
-    RETURN (SELECT coalesce(NOT bool_or(is_current) AND bool_and((SELECT counts_debts AND built_at > disputed_at FROM row_batches WHERE id = entry.released_by)), false)
+    RETURN (SELECT coalesce(NOT bool_or(is_current AND is_refused_in((SELECT written_off_parts(of_job)), entry.key) IS NOT TRUE)
+                            AND bool_and((SELECT counts_debts AND built_at > disputed_at FROM row_batches WHERE id = entry.released_by)), false)
             FROM export_jobs AS job, rows_carried_by(job) AS carried, row_batches AS batch,
                  LATERAL (SELECT * FROM row_entries WHERE batch_id = batch.id AND position <@ carried.positions OFFSET 0) AS entry
             WHERE job.id = of_job AND job.status = 'Completed' AND batch.id = carried.batch_id AND batch.send <> 'all'

@@ -1,5 +1,16 @@
 -- Only a person ends a debt whose row has not arrived. Each function does one short step, and is called until it returns 0.
 
+CREATE FUNCTION note_write_off(named bigint, positions int4multirange, person text, why text, is_undone boolean DEFAULT false) RETURNS void LANGUAGE sql AS $$
+    INSERT INTO audit (tenant_id, actor, action, target, detail)
+    SELECT tenant_id, person, CASE WHEN is_undone THEN 'resend_rows' ELSE 'write_off_rows' END, destination_id::text,
+           jsonb_build_object('reason', why, 'batch', named, 'positions', positions * int4multirange(int4range(chunk << 14, (chunk + 1) << 14)))
+    FROM row_records AS known JOIN destinations ON destinations.id = destination_id,
+         generate_series(coalesce(lower(positions), 0) >> 14, coalesce(upper(positions) - 1, 0) >> 14) AS chunk
+    WHERE known.id = (SELECT record_id FROM row_batches WHERE id = named)
+$$;
+COMMENT ON FUNCTION note_write_off IS 'Records a write-off or skip, or the release that may undo one, in the audit, in parts of at most 16,384 rows. From there, hosts copy it to their journals.';
+REVOKE ALL ON FUNCTION note_write_off FROM PUBLIC;
+
 CREATE FUNCTION write_off(of_record integer, keys uuid[], person text, words_of_person text) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
@@ -14,6 +25,7 @@ BEGIN
     UPDATE row_batches SET was_passed = true WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM passed));
     WITH ended AS (DELETE FROM row_debts WHERE key = ANY (keys) RETURNING key, digest)
     INSERT INTO row_entries (key, digest, batch_id, position) SELECT key, digest, skip, row_number() OVER () - 1 FROM ended;
+    PERFORM note_write_off(skip, int4multirange(int4range(0, cardinality(keys))), person, words_of_person);
 END $$;
 COMMENT ON FUNCTION write_off IS 'Ends these debts with a skip, so that their rows go into no file.';
 REVOKE ALL ON FUNCTION write_off FROM PUBLIC;
@@ -94,9 +106,10 @@ COMMENT ON FUNCTION decide_balanced_rows IS 'Sends or writes off the rows that b
 REVOKE ALL ON FUNCTION decide_balanced_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION decide_balanced_rows TO waybill_api;
 
-CREATE FUNCTION withheld_debts(keys uuid[]) RETURNS uuid[] LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT ARRAY(SELECT key FROM row_debts WHERE key = ANY (keys) AND needs_person AND why IN ('late', 'unsure', 'held'))
+CREATE FUNCTION owed_among(keys uuid[], is_due boolean) RETURNS uuid[] LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT ARRAY(SELECT key FROM row_debts WHERE key = ANY (keys)
+                   AND CASE WHEN is_due THEN why NOT IN ('late', 'unsure') ELSE needs_person AND why IN ('late', 'unsure', 'held') END)
 $$;
-COMMENT ON FUNCTION withheld_debts IS 'Those of these rows that are owed, and that a release would let into the next file.';
-REVOKE ALL ON FUNCTION withheld_debts FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION withheld_debts TO waybill_api;
+COMMENT ON FUNCTION owed_among IS 'Those of these rows that a build may reach back for, or else those that wait for a person to send them.';
+REVOKE ALL ON FUNCTION owed_among FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION owed_among TO waybill_api, waybill_worker;

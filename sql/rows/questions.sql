@@ -39,6 +39,11 @@ BEGIN
     WHERE destination_id = own.destination_id AND sources = '{}' AND former.digest IS NOT NULL AND EXISTS (
         SELECT FROM unnest('{url,url_file,url_env}'::text[]) AS name, format('queries.%s.%s', query, name) AS key
         WHERE own.description -> key IS DISTINCT FROM former.description -> key);
+    -- A query with a new name and new SQL may return other rows under the same keys. The next build asks.
+    UPDATE row_records SET sources = '{its rows under another name and with other SQL}'
+    WHERE destination_id = own.destination_id AND retired_at IS NULL AND NOT former.description ? format('queries.%s.sql', query)
+      AND (SELECT bool_and(value <> own.description -> format('queries.%s.sql', query)) FROM jsonb_each(former.description)
+           WHERE key LIKE 'queries.%.sql' AND NOT own.description ? key);
     -- The edit may have undone what a build had noticed. Otherwise the next build asks again.
     UPDATE row_records SET question = NULL WHERE destination_id = own.destination_id AND question <> 'takeover' AND own.digest <> former.digest;
     IF own.receiver <> former.receiver THEN
@@ -181,16 +186,39 @@ CREATE FUNCTION what_has_changed(destination uuid) RETURNS text LANGUAGE sql STA
         WHEN 'other_receiver' THEN format('The address was %s, and is now %s.', receiver, receiver_in_force(destination))
         WHEN 'other_source' THEN format('The query %s read %s, and now reads %s.', query, sources[cardinality(sources)], question_about)
         WHEN 'other_key_type' THEN format('The key of the query %s was %s, and is now %s.', query, key_type, question_about)
+        WHEN 'earlier_files' THEN 'Rows that were skipped or written off under a former key must be skipped again. Their number is '
+                                  || nullif(forgotten_write_offs(destination), 0) || '.'
         WHEN 'takeover' THEN (SELECT format('The other destination is %s.', name) FROM destinations WHERE id::text = question_about) END
-        || CASE WHEN record_returned_to(known) IS NOT NULL THEN ' That was in use before, so its own record goes on after either answer.'
-                WHEN wait_of_record(known) IN ('other_receiver', 'other_source')
-                     AND (EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND kind = 'skip' AND rows_taken > 0)
-                          OR EXISTS (SELECT FROM debts_in(known.id) WHERE needs_person AND why = 'held'))
-                THEN ' People have skipped, written off or held rows here. After no, those leave too, unless you first disable the destination, and skip them again after your answer.'
-                ELSE '' END
+        || CASE WHEN record_returned_to(known) IS NOT NULL THEN ' That was in use before, so its own record goes on after either answer.' ELSE '' END
     FROM row_records AS known WHERE destination_id = destination AND retired_at IS NULL AND wait_of_record(known) = why_rows_wait(destination) LIMIT 1
 $$;
 COMMENT ON FUNCTION what_has_changed IS 'The facts behind the open question of a destination, in a sentence.';
 REVOKE ALL ON FUNCTION what_has_changed FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION what_has_changed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
+
+CREATE FUNCTION same_question(destination uuid) RETURNS TABLE (other uuid, ledger integer, question text, about text)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT its.destination_id, its.id, own.question, own.question_about
+    FROM row_records AS own, LATERAL (
+        SELECT one.* FROM readers_of_source(destination, own.query) AS reader JOIN row_records AS one ON (destination_id, one.query) = (reader.destination, reader.query)
+        UNION SELECT * FROM row_records WHERE question = 'other_source' AND question_about = own.question_about) AS its
+    WHERE own.destination_id = destination AND own.retired_at IS NULL AND its.retired_at IS NULL AND its.destination_id <> own.destination_id
+      AND own.question = why_rows_wait(own.destination_id) AND former_record(own, own.question_about) IS NULL AND former_record(its, own.question_about) IS NULL
+      AND CASE own.question WHEN 'other_source' THEN its.sources && own.sources AND own.question_about <> ALL (its.sources) AND own.sources[1] LIKE 'the database %'
+                            WHEN 'other_key_type' THEN (its.row_key, its.key_type) = (own.row_key, own.key_type)
+                                                       AND (its.question, its.question_about) = (own.question, own.question_about) END
+      AND its.send <> 'all' AND coalesce(why_rows_wait(its.destination_id) = own.question, true)
+      AND NOT EXISTS (SELECT FROM row_records WHERE destination_id = its.destination_id AND question IS NOT NULL AND question_about <> own.question_about)
+$$;
+COMMENT ON FUNCTION same_question IS 'The ledgers of other destinations that ask this one''s question about the same source, or will with their next build.';
+REVOKE ALL ON FUNCTION same_question FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION same_question TO waybill_api;
+
+CREATE FUNCTION share_question(destination uuid, with_other uuid) RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    UPDATE row_records SET question = same.question, question_about = about FROM same_question(destination) AS same
+    WHERE id = ledger AND destination_id = with_other
+$$;
+COMMENT ON FUNCTION share_question IS 'Lets one of those destinations ask the question now, so that it can be answered.';
+REVOKE ALL ON FUNCTION share_question FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION share_question TO waybill_api;

@@ -4,19 +4,36 @@ CREATE FUNCTION follow_row_rules() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     queries jsonb := coalesce(NEW.rules #> '{rows,queries}', '{}');
+    renamed record;
 BEGIN
+    -- If one query with a certain key has gone and one has appeared, it was renamed.
+    FOR renamed IN
+        SELECT min(known.query) AS former, min(rule.key) AS name, known.row_key
+        FROM row_records AS known JOIN jsonb_each(queries) AS rule ON rule.value -> 'row_key' = to_jsonb(known.row_key)
+        WHERE destination_id = NEW.id AND retired_at IS NULL AND NOT queries ? known.query
+          AND NOT EXISTS (SELECT FROM row_records WHERE destination_id = NEW.id AND query = rule.key AND row_key = known.row_key)
+        GROUP BY known.row_key HAVING count(*) = 1
+    LOOP
+        UPDATE row_records SET query = renamed.name WHERE destination_id = NEW.id AND query = renamed.former AND row_key = renamed.row_key;
+        UPDATE row_records SET former_query = renamed.name WHERE destination_id = NEW.id AND former_query = renamed.former;
+        UPDATE answers SET rules = rules || jsonb_build_object('query', renamed.name) WHERE destination_id = NEW.id AND rules ->> 'query' = renamed.former;
+    END LOOP;
     UPDATE row_records SET retired_at = clock_timestamp()
     WHERE destination_id = NEW.id AND retired_at IS NULL AND queries #> ARRAY[query, 'row_key'] IS DISTINCT FROM to_jsonb(row_key);
     -- A running job may pass cutoff 2 before this commits. The backup may be older than a rule that appears during a hold.
     INSERT INTO row_records AS known (destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline)
     SELECT NEW.id, rule.key, ARRAY(SELECT jsonb_array_elements_text(rule.value -> 'row_key')), rule.value ->> 'send',
-           EXISTS (SELECT FROM export_jobs WHERE destination_id = NEW.id AND status IN ('Running', 'Delivering', 'Completed', 'OutcomeUnknown')),
+           EXISTS (SELECT FROM export_jobs WHERE destination_id = NEW.id AND status IN ('Running', 'Delivering', 'Completed', 'OutcomeUnknown'))
+               OR forgotten_write_offs(NEW.id) > 0,
            CASE WHEN may_have_forgotten_rules(NEW.id) THEN 0 ELSE system END, timeline
     FROM jsonb_each(queries) AS rule, database_history()
     ON CONFLICT (destination_id, query, row_key) DO UPDATE
     SET send = excluded.send, retired_at = NULL,
         lacks_earlier_files = known.lacks_earlier_files OR (known.retired_at IS NOT NULL AND EXISTS (
-            SELECT FROM export_jobs WHERE destination_id = NEW.id AND (status = 'Running' OR delivery_authorized_at > known.retired_at)));
+            SELECT FROM export_jobs WHERE destination_id = NEW.id AND (status = 'Running' OR delivery_authorized_at > known.retired_at)
+            UNION ALL
+            SELECT FROM row_records AS other JOIN row_batches ON record_id = other.id
+            WHERE other.destination_id = NEW.id AND kind = 'skip' AND built_at > known.retired_at));
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION follow_row_rules IS 'Gives each query with a row_key its record, and retires the records of the others.';
@@ -26,20 +43,37 @@ CREATE TRIGGER begin_row_rules AFTER INSERT ON destinations FOR EACH ROW WHEN (N
 CREATE TRIGGER follow_row_rules AFTER UPDATE OF rules ON destinations FOR EACH ROW
     WHEN (NEW.rules -> 'rows' IS DISTINCT FROM OLD.rules -> 'rows') EXECUTE FUNCTION follow_row_rules();
 
+CREATE FUNCTION written_off_rows(of_record integer) RETURNS bigint LANGUAGE sql STABLE AS $$
+    SELECT (SELECT coalesce(sum(CASE WHEN was_passed THEN (SELECT count(*) FROM row_entries WHERE batch_id = id AND is_current) ELSE rows_taken END), 0)
+            FROM row_batches WHERE record_id = of_record AND kind = 'skip' AND built_at IS NOT NULL)
+         + (SELECT count(*) FROM standing_of_rows(ARRAY(
+                SELECT DISTINCT entry.key FROM problems, batches_of_delivery(tenant_id, delivery_key) AS batch,
+                     LATERAL (SELECT key FROM row_entries WHERE batch_id = batch.id AND is_current OFFSET 0) AS entry
+                WHERE closed_as = 'dismissed' AND state IN ('rows_refused', 'contradicted') AND batch.record_id = of_record
+                  AND destination_id = (SELECT destination_id FROM row_records WHERE id = of_record))) WHERE standing = 'written_off')
+$$;
+COMMENT ON FUNCTION written_off_rows IS 'How many rows of a ledger people have skipped or written off, including refused ones.';
+REVOKE ALL ON FUNCTION written_off_rows FROM PUBLIC;
+
+CREATE FUNCTION forgotten_write_offs(destination uuid) RETURNS bigint LANGUAGE sql STABLE AS $$
+    SELECT coalesce(sum(written_off_rows(id)), 0) FROM row_records
+    WHERE destination_id = destination AND retired_at IS NOT NULL AND coalesce(receiver = receiver_in_force(destination), true)
+$$;
+COMMENT ON FUNCTION forgotten_write_offs IS 'The same for the former ledgers of a destination''s receiver.';
+REVOKE ALL ON FUNCTION forgotten_write_offs FROM PUBLIC;
+
+CREATE FUNCTION doubt_ledger(of_record integer) RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    UPDATE row_records SET lacks_earlier_files = true WHERE id = of_record
+$$;
+COMMENT ON FUNCTION doubt_ledger IS 'Makes jobs wait until a person has confirmed the ledger.';
+REVOKE ALL ON FUNCTION doubt_ledger FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION doubt_ledger TO waybill_worker;
+
 CREATE FUNCTION why_rows_wait(destination uuid) RETURNS text LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-DECLARE
-    why text := (SELECT wait FROM row_records AS known, wait_of_record(known) AS wait
-                 WHERE destination_id = destination AND retired_at IS NULL AND send <> 'all' AND wait IS NOT NULL
-                 ORDER BY wait <> 'restored', wait = 'earlier_files', wait LIMIT 1);
 BEGIN
-    -- Such a host knows only two reasons. It would also ignore the newer keys of a query, and deliver to a former address.
-    IF caller_is_0_3_0() AND why IS DISTINCT FROM 'restored' AND (
-           why IS NOT NULL OR EXISTS (SELECT FROM destinations, jsonb_each(rules #> '{rows,queries}') AS rule
-                                      WHERE id = destination AND rule.value - 'row_key' - 'send' <> '{}')
-           OR (SELECT count(DISTINCT receiver) > 1 FROM destination_versions WHERE destination_id = destination)) THEN
-        RETURN 'earlier_files';
-    END IF;
-    RETURN why;
+    RETURN (SELECT wait FROM row_records AS known, wait_of_record(known) AS wait
+            WHERE destination_id = destination AND retired_at IS NULL AND send <> 'all' AND wait IS NOT NULL
+            ORDER BY wait <> 'restored', wait = 'earlier_files', wait LIMIT 1);
 END $$;
 COMMENT ON FUNCTION why_rows_wait IS 'What a person must say about a destination''s records before any of its jobs starts.';
 REVOKE ALL ON FUNCTION why_rows_wait FROM PUBLIC;

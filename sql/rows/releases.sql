@@ -7,6 +7,7 @@ DECLARE
     release bigint;
     holders bigint[];
     released integer;
+    places int4multirange[];
 BEGIN
     PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
     INSERT INTO row_batches (record_id, kind, decided_by, reason, send, built_at, is_open, counts_debts)
@@ -24,8 +25,11 @@ BEGIN
                   SELECT ctid FROM row_entries WHERE key = one AND is_current
                   UNION ALL SELECT ctid FROM row_entries WHERE key = one AND NOT is_current OFFSET 0) AS found))
           AND released_by IS NULL AND position <@ (SELECT held FROM row_batches WHERE id = entry.batch_id)
-        RETURNING key, batch_id)
-    SELECT array_agg(DISTINCT batch_id), count(DISTINCT key) INTO holders, released FROM freed;
+        RETURNING key, batch_id, position)
+    SELECT array_agg(batch_id), array_agg(positions), (SELECT count(DISTINCT key) FROM freed) INTO holders, places, released
+    FROM (SELECT batch_id, range_agg(int4range(position, position + 1)) AS positions FROM freed GROUP BY batch_id) AS holder;
+    -- A recovery only repeats what the journals have already.
+    PERFORM note_write_off(holder, positions, person, why, true) FROM unnest(holders, places) AS one (holder, positions) WHERE NOT installation_is_held();
     UPDATE row_batches SET was_passed = true WHERE id = ANY (holders);
     -- A build that is under way may have withheld these rows already, and must not call them missing.
     UPDATE row_debts SET seen_by = release, carried_by = NULL, position = NULL WHERE key = ANY (keys);
@@ -50,11 +54,12 @@ BEGIN
            verdict.is_disputed OR EXISTS (SELECT FROM unnest(entry.others) AS other WHERE (verdict_of_row(other, verdict.row_digest)).result = 'accepted'),
            entry.is_current
     FROM row_verdicts(of_job) AS verdict
-    LEFT JOIN LATERAL (SELECT carried.record_id, carried.others, one.is_current
+    LEFT JOIN LATERAL (SELECT carried.record_id, carried.others, one.is_current, one.released_by
                        FROM entries_of_row(verdict.row_digest) AS one JOIN carried ON carried.id = one.batch_id AND one.position <@ carried.positions
                        LIMIT 1) AS entry ON true
     WHERE verdict.result = 'refused' AND NOT verdict.is_group
-      AND (entry.is_current IS FALSE OR is_refused_in((SELECT written_off_parts(of_job)), verdict.row_digest) IS NOT TRUE);
+      AND CASE WHEN entry.is_current IS FALSE THEN entry.released_by IS NOT NULL OR (holder_of_row(verdict.row_digest)).kind IS DISTINCT FROM 'skip'
+               ELSE is_refused_in((SELECT written_off_parts(of_job)), verdict.row_digest) IS NOT TRUE END;
 END $$;
 COMMENT ON FUNCTION refused_rows_on_record IS 'The refused rows of a job, without returns that are written off. A row has no record if the job''s file has no such key, and is not current once it was released or has left again.';
 REVOKE ALL ON FUNCTION refused_rows_on_record FROM PUBLIC;
@@ -74,9 +79,11 @@ BEGIN
     SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed), count(*) FILTER (WHERE NOT is_current),
            count(*) FILTER (WHERE is_current AND is_disputed), count(*) FILTER (WHERE is_current IS NULL)
     INTO released, released_before, disputed, not_on_record FROM refused_rows_on_record(job.id);
-    outcome := CASE WHEN standing.result = 'refused' THEN 'WhollyRefused' WHEN standing.is_disputed THEN 'Disputed'
+    outcome := CASE WHEN answer_with_differences(job.id) IS NOT NULL THEN 'ReadDifferently'
+                    WHEN standing.result = 'refused' THEN 'WhollyRefused' WHEN standing.is_disputed THEN 'Disputed'
                     WHEN EXISTS (SELECT FROM refused_rows_on_record(job.id) WHERE NOT withholds_rows(record_id)) THEN 'SendsAll'
                     WHEN released = 0 THEN 'NothingToRelease' WHEN job.status <> 'Completed' THEN 'NotCompleted'
+                    WHEN was_numbered_differently(job) THEN 'NumberedDifferently'
                     -- The rows may have been released, and have left again, in the lost time.
                     WHEN was_lost_since(job.publish_intended_at) THEN 'BeforeLoss' ELSE 'Released' END;
     IF outcome <> 'Released' THEN
@@ -90,21 +97,18 @@ COMMENT ON FUNCTION release_refused_rows IS 'Lets exactly the rows leave again t
 REVOKE ALL ON FUNCTION release_refused_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_refused_rows TO waybill_api;
 
-CREATE FUNCTION withdraw_releases(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION withdraw_releases(job export_jobs, keys uuid[], accepted_times timestamptz[]) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     UPDATE public.row_entries AS entry SET released_by = NULL, is_current = true
-    FROM public.row_verdicts(job.id) AS verdict, public.rows_carried_by(job) AS carried
-    WHERE verdict.is_disputed AND entry.key = verdict.row_digest AND NOT entry.is_current
-      AND entry.batch_id = carried.batch_id AND entry.position <@ carried.positions
-      -- A person who releases a row after its acceptance knows of it.
-      AND (SELECT built_at FROM public.row_batches WHERE id = entry.released_by)
-          < (SELECT max(answer.read_at) FROM public.findings_about(entry.key) AS said JOIN public.answer_parts AS part ON part.id = said.part_id
-             JOIN public.answers AS answer ON answer.id = part.answer_id WHERE said.result = 'accepted' AND part.job_id = job.id)
+    WHERE ctid = ANY (ARRAY(
+              SELECT found.ctid FROM unnest(keys, accepted_times) AS one (key, accepted_at), public.rows_carried_by(job) AS carried,
+                   LATERAL (SELECT ctid, * FROM public.row_entries WHERE key = one.key AND NOT is_current OFFSET 0) AS found
+              WHERE found.batch_id = carried.batch_id AND found.position <@ carried.positions
+                AND (SELECT built_at FROM public.row_batches WHERE id = found.released_by) < accepted_at))
       AND NOT EXISTS (SELECT FROM public.entries_of_row(entry.key) AS other WHERE other.is_current OR other.batch_id > entry.batch_id);
-    PERFORM follow_debts(batch.record_id, ARRAY(SELECT row_digest FROM public.row_verdicts(job.id) WHERE is_disputed))
-    FROM public.rows_carried_by(job) JOIN public.row_batches AS batch ON batch.id = batch_id WHERE FOUND;
+    PERFORM follow_debts(batch.record_id, keys) FROM public.rows_carried_by(job) JOIN public.row_batches AS batch ON batch.id = batch_id WHERE FOUND;
 END $$;
-COMMENT ON FUNCTION withdraw_releases IS 'Withholds the refused rows again that the partner has accepted since their release, unless a build has taken them.';
+COMMENT ON FUNCTION withdraw_releases IS 'Takes back the releases of these rows from before each of these times, unless a build has taken the row.';
 REVOKE ALL ON FUNCTION withdraw_releases FROM PUBLIC;
 
 CREATE FUNCTION has_open_refusals(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -132,3 +136,10 @@ GRANT EXECUTE ON FUNCTION has_open_refusals TO waybill_api, waybill_corrector, w
 CREATE FUNCTION withholds_rows(of_record integer) RETURNS boolean LANGUAGE sql STABLE
     RETURN (SELECT send <> 'all' FROM public.row_records WHERE id = of_record);
 COMMENT ON FUNCTION withholds_rows IS 'False if every file has all rows of the query, so that a release would change nothing.';
+
+CREATE FUNCTION holder_of_row(of_key uuid) RETURNS row_batches LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+BEGIN
+    RETURN (SELECT batch FROM row_batches AS batch WHERE id = (SELECT batch_id FROM row_entries WHERE key = of_key AND is_current));
+END $$;
+COMMENT ON FUNCTION holder_of_row IS 'The file or skip because of which a row counts as sent.';
+REVOKE ALL ON FUNCTION holder_of_row FROM PUBLIC;

@@ -34,9 +34,13 @@ BEGIN
                       ELSE coalesce((SELECT max(result) FILTER (WHERE result <> 'received' OR answers.pending_rows > 0) FROM (
                                          SELECT result FROM findings_about(own.key) WHERE part_id + 0 = ANY (tied.parts) AND NOT is_group
                                          ORDER BY severity(result) DESC LIMIT 1) AS named),
-                                    CASE WHEN answers.accepts_the_rest THEN 'accepted' END) END AS verdict
+                                    CASE WHEN answers.accepts_the_rest AND tied.knows_refused_rows THEN 'accepted' END) END AS verdict
                   FROM unnest(senders) AS sender CROSS JOIN rows_carried_by(sender) AS carried
-                  CROSS JOIN LATERAL (SELECT array_agg((part).id) AS parts FROM parts_of_job(sender.id)) AS tied
+                  CROSS JOIN LATERAL (
+                      SELECT array_agg((part).id) AS parts,
+                             CASE WHEN (SELECT refused_rows > 0 FROM job_answers WHERE job_id = sender.id)
+                                  THEN NOT EXISTS (SELECT FROM refused_rows_on_record(sender.id) WHERE record_id IS NULL) ELSE true END AS knows_refused_rows
+                      FROM parts_of_job(sender.id)) AS tied
                   JOIN row_batches AS batch ON batch.id = carried.batch_id JOIN row_records AS known ON known.id = batch.record_id
                   CROSS JOIN LATERAL (SELECT * FROM row_amounts WHERE batch_id = batch.id AND position >= lower(carried.positions)
                                         AND position < coalesce(upper(carried.positions), batch.rows_read) OFFSET 0) AS own
@@ -140,9 +144,10 @@ REVOKE ALL ON FUNCTION row_findings FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION row_findings TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
-CREATE FUNCTION knows_any_row(keys uuid[]) RETURNS boolean LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT EXISTS (SELECT FROM row_entries WHERE key = ANY (keys) AND is_current) OR EXISTS (SELECT FROM row_debts WHERE key = ANY (keys))
+CREATE FUNCTION unknown_rows(keys uuid[]) RETURNS uuid[] LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+    SELECT ARRAY(SELECT one FROM unnest(keys) AS one
+                 WHERE (SELECT true FROM row_entries WHERE key = one AND is_current) IS NULL AND (SELECT true FROM row_debts WHERE key = one) IS NULL)
 $$;
-COMMENT ON FUNCTION knows_any_row IS 'True if one of these rows is on record or owed.';
-REVOKE ALL ON FUNCTION knows_any_row FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION knows_any_row TO waybill_api, waybill_worker;
+COMMENT ON FUNCTION unknown_rows IS 'Those of these rows that are neither in the ledger nor owed.';
+REVOKE ALL ON FUNCTION unknown_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION unknown_rows TO waybill_api, waybill_worker;

@@ -1,12 +1,11 @@
 -- The rows of a file that never left go into a later file, and those of a file that did leave never do.
 
 -- A plan that was made while the tables were small would read one of them again for each batch.
-CREATE FUNCTION delivered_until(of_record integer, scope bytea) RETURNS timestamptz
+CREATE FUNCTION watermark(of_record integer, scope bytea) RETURNS timestamptz
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     first_unsettled timestamptz;
     latest timestamptz;
-    owed_since timestamptz;
 BEGIN
     -- The standing is asked for, and not read from the row, so that a preview gets the same answer as a build.
     SELECT coalesce(min(began_at), 'infinity') INTO first_unsettled
@@ -18,13 +17,24 @@ BEGIN
           WHERE record_id = of_record AND scope_digest = scope AND covers_until < first_unsettled AND (built_at < first_unsettled OR since IS NULL)
           ORDER BY covers_until DESC OFFSET 0) AS earlier
     WHERE batch_has_arrived(batch) LIMIT 1;
+    RETURN coalesce(latest, 'epoch');
+END $$;
+COMMENT ON FUNCTION watermark IS 'The time up to which builds have found the rows of this scope; 1970 if there is none.';
+REVOKE ALL ON FUNCTION watermark FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION watermark TO waybill_api, waybill_worker;
+
+CREATE FUNCTION delivered_until(of_record integer, scope bytea) RETURNS timestamptz
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    owed_since timestamptz;
+BEGIN
     SELECT min(since) INTO owed_since FROM row_batches AS origin
     WHERE record_id = of_record AND has_debts AND scope_digest = scope
       AND EXISTS (SELECT FROM debts_in(of_record) WHERE batch_id = origin.id AND why NOT IN ('late', 'unsure') OFFSET 0);
-    RETURN least(coalesce(latest, 'epoch'),
+    RETURN least(watermark(of_record, scope),
                  (SELECT greatest(owed_since, clear_of_purge(known)) FROM row_records AS known WHERE id = of_record AND owed_since IS NOT NULL));
 END $$;
-COMMENT ON FUNCTION delivered_until IS 'The time up to which no row of this scope is owed; 1970 if there is none.';
+COMMENT ON FUNCTION delivered_until IS 'The watermark, or an earlier time if the query must reach back for owed rows.';
 REVOKE ALL ON FUNCTION delivered_until FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION delivered_until TO waybill_api, waybill_worker;
 
@@ -87,7 +97,13 @@ BEGIN
     IF NOT EXISTS (SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at IS NOT NULL) AND NOT is_of_piece(batch) THEN
         DELETE FROM row_entries WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ (part - batch.held);
         DELETE FROM row_labels WHERE batch_id = batch.id AND position >= lower(part) AND position < upper(part) AND position <@ (part - batch.held);
-        DELETE FROM row_amounts WHERE batch_id = batch.id AND position >= lower(part) AND position < upper(part) AND position <@ (part - batch.held);
+        -- This form finds each debt by its index, and inserts none.
+        WITH gone AS (
+            DELETE FROM row_amounts WHERE batch_id = batch.id AND position >= lower(part) AND position < upper(part) AND position <@ (part - batch.held)
+            RETURNING *)
+        INSERT INTO row_debts (key, batch_id, owed_by, why, seen_by, amount, currency)
+        SELECT DISTINCT ON (key) key, batch.id, '{}', 'due', batch.id, amount, currency FROM gone WHERE (SELECT true FROM row_debts WHERE key = gone.key)
+        ON CONFLICT (key) DO UPDATE SET amount = excluded.amount, currency = excluded.currency;
     END IF;
     PERFORM choose_current(keys);
     PERFORM follow_debts(batch.record_id, keys);

@@ -54,6 +54,8 @@ BEGIN
         RETURNING * INTO batch;
         begun := begun || jsonb_build_object(known.query, jsonb_build_object(
             'record', known.id, 'batch', batch.id, 'secret', encode(known.secret, 'hex'), 'delivered_until', batch.since,
+            'watermark', (SELECT watermark(known.id, scope) FROM row_batches
+                          WHERE record_id = known.id AND has_debts AND batch.counts_debts AND batch.repeats IS NULL LIMIT 1),
             'bad_rows', (SELECT count(*) FROM debts_in(known.id) AS debt WHERE needs_person AND debt.why = 'bad'),
             'must_repeat', (SELECT max(rows_taken) FROM unnest(earlier))));
     END LOOP;
@@ -252,6 +254,7 @@ BEGIN
               AND seen_by < named AND carried_by IS NULL AND NOT is_missing AND why NOT IN ('late', 'unsure') LIMIT 250000));
     END IF;
     PERFORM raise_debts(own.record_id);
+    PERFORM note_write_off(named, int4multirange(int4range(0, read)), own.decided_by, own.reason) WHERE own.kind = 'skip';
     RETURN own.id IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION finish_rows IS 'Ends a batch. is_whole says that it was offered every row of its query. False if its rows were taken back, or some were lost.';

@@ -17,6 +17,8 @@ CREATE FUNCTION follow_schedules(destination uuid, definitions jsonb) RETURNS vo
 DECLARE
     wanted record;
     former removed_schedules;
+    -- This identifies the schedules that the current transaction has removed or restored. It is not used as a time.
+    this_transaction CONSTANT timestamptz := transaction_timestamp();
 BEGIN
     UPDATE retirements SET schedules = definitions WHERE destination_id = destination;
     IF FOUND THEN
@@ -49,7 +51,7 @@ BEGIN
                  LATERAL (SELECT one -> 'scope' IS NOT DISTINCT FROM removed.definition -> 'scope' AS same_scope) AS compared
             WHERE removed.destination_id = destination
               AND CASE WHEN is_new THEN same_scope OR listed.name = removed.name
-                       ELSE same_scope AND may_absorb AND removed.removed_at = transaction_timestamp() END
+                       ELSE same_scope AND may_absorb AND removed.removed_at = this_transaction END
             ORDER BY removed.chain, same_scope DESC, listed.name = removed.name DESC,
                      has_same_times(removed.definition, one) DESC, is_new DESC, listed.name)
         SELECT one, name, is_new,
@@ -80,13 +82,13 @@ BEGIN
             WHERE heir.destination_id = destination AND heir.name = wanted.name AND gap.period_start < gap.period_end;
             UPDATE schedules AS heir
             SET first_start = least(heir.first_start, former.first_start),
-                returned_at = CASE WHEN former.removed_at < transaction_timestamp() THEN transaction_timestamp() ELSE heir.returned_at END,
+                returned_at = CASE WHEN former.removed_at <> this_transaction THEN this_transaction ELSE heir.returned_at END,
                 chain = CASE WHEN wanted.is_new THEN former.chain ELSE heir.chain END,
                 last_occurrence = greatest(heir.last_occurrence, former.last_occurrence),
                 earliest_start = greatest(heir.earliest_start, former.earliest_start),
                 began_at = CASE WHEN former.closed THEN heir.began_at ELSE least(heir.began_at, former.began_at) END,
                 -- A schedule that is only renamed still makes up for each run that is due.
-                since = CASE WHEN former.removed_at = transaction_timestamp() AND has_same_times(former.definition, wanted.one)
+                since = CASE WHEN former.removed_at = this_transaction AND has_same_times(former.definition, wanted.one)
                              THEN former.since ELSE heir.since END
             WHERE destination_id = destination AND name = wanted.name;
             -- A position that a restore has put in doubt stays in doubt.

@@ -1,6 +1,7 @@
 """What happens to rows and answers in the check of plans. Each story yields the name of a step, and then takes it."""
 
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 from plan_partners import READER, TEMPLATE, WHOLE_FILE, Partner, Terms, decide, key_file, waybill
 from servers import until
@@ -48,6 +49,9 @@ def owed_rows(partner: Partner) -> Iterator[str]:
     yield "half of them are released, and the others written off"
     decide("row", "resend", name, "--keys", key_file(keys[::2]))
     decide("partner", "balance", name, "--write-off")
+
+    yield "the build that reaches back for them meets further old rows"
+    partner.add(days_ago=10)
     partner.export(len(keys[::2]))
 
     yield "rows are skipped by their keys and by the query"
@@ -192,8 +196,37 @@ def answers_by_hand(partner: Partner) -> Iterator[str]:
     partner.answer(f"status-{third}.1", {str(key): "refused" for key in keys})
     contradicted = "SELECT true FROM events WHERE type = 'job.contradicted' AND detail ->> 'delivery_key' = %s"
     until("the look at the refusal", lambda: partner.rig.sql(contradicted, third))
-    decide("row", "resend", "--job", third)
+    decide("job", "retry", third)
     partner.look_at(third)
+
+    yield "a person asks what a new receiver would get"
+    decide("job", "give-up", first, "--rows", "written-off")
+    settings = Path("partners", partner.name, "destinations.toml")
+    settings.write_text(settings.read_text().replace(str(partner.folder), str(partner.folder / "answers")))
+    question = "SELECT why_rows_wait(id) FROM destinations WHERE name = %s"
+    until("the question", lambda: partner.rig.sql(question, partner.name))
+    waybill("partner", "resume", partner.name, "--answer", "no", "--dry-run")
+
+
+def corrected_reader(partner: Partner) -> Iterator[str]:
+    yield "a bank returns half of the payments, which are retried"
+    keys = partner.add()
+    first = partner.export(partner.size)
+    entries = "".join(RETURN.format(key=key, other=key + 1) for key in keys[:-1:2])
+    Path("returns.xml").write_text(f"<BkToCstmrDbtCdtNtfctn><Ntfctn>{entries}</Ntfctn></BkToCstmrDbtCdtNtfctn>")
+    decide("answer", "add", partner.name, "--file", "returns.xml", "--wait")
+    decide("job", "retry", first)
+
+    yield "the reader is corrected, and finds the other half returned"
+    manifest = Path("partners", partner.name, "partner.toml")
+    manifest.write_text(manifest.read_text().replace("revision = 1", "revision = 2") + 'options.row_id = "instruction"')
+    differing = "SELECT answer_with_differences(id) FROM export_jobs WHERE delivery_key = %s"
+    until("the second reading", lambda: partner.rig.sql(differing, first))
+    answer = partner.rig.sql(differing, first)
+    waybill("answer", "show", answer)
+    decide("answer", "dismiss", answer)
+    decide("job", "retry", first)
+    partner.export(len(keys[1::2]))
 
 
 def pieces(partner: Partner) -> Iterator[str]:
@@ -226,6 +259,9 @@ BY_LABEL = WHOLE_FILE + TEMPLATE + readers("*", 'rows_by = "label"')
 UNSEEN = "limits.read_back_mib = 0\n" + WHOLE_FILE
 KEEP_FILES = 'keep_files = "1d"'
 IN_PIECES = f'[[member]]\nname = "{{key}}.csv"\nquery = "rows"\npieces = {{ rows = {PIECE_ROWS} }}\n'
+CAMT_READER = '[answers]\nbuiltin = "camt054"\nname = "answers/*"\nperiod_seconds = 1\nevery_seconds = 86400\n'
+RETURN = """<Ntry><Amt>12.50</Amt><CdtDbtInd>CRDT</CdtDbtInd><NtryDtls><TxDtls>
+<Refs><InstrId>{other}</InstrId><EndToEndId>{key}</EndToEndId></Refs><RtrInf/></TxDtls></NtryDtls></Ntry>"""
 STORIES: dict[str, tuple[Story, Terms]] = {
     "once": (owed_rows, Terms()),
     "changes": (owed_rows, Terms(send="changes")),
@@ -240,5 +276,6 @@ STORIES: dict[str, tuple[Story, Terms]] = {
     "by-rows": (answers(""), Terms(manifest=WHOLE_FILE + readers("*"))),
     "by-labels": (answers("L"), Terms(builder="template", manifest=BY_LABEL)),
     "by-hand": (answers_by_hand, Terms(manifest=WHOLE_FILE + readers("{key}.*"))),
+    "corrected": (corrected_reader, Terms(manifest=WHOLE_FILE + CAMT_READER)),
     "pieces": (pieces, Terms(manifest=IN_PIECES)),
 }

@@ -44,14 +44,15 @@ reconciler = {{ every_seconds = 1, first_wait_seconds = 3600 }}
 EXEMPT = {
     "They run only after a restore.": "compare_with_earlier_files journaled_rows unrecorded_deliveries",
     "They are about the results of an API, and read no rows.": """add_result await_unread_results keep_reply_fields
-        next_awaited_result part_for_own_job result_name""",
+        commit_replies next_awaited_result part_for_own_job result_name""",
     "They follow a change of a partner's settings, and read no rows.": """add_earlier_quotes answer_question
-        begin_record_anew confirm_rows follow_readers has_sent_rows record_returned_to take_over_record""",
+        begin_record_anew confirm_rows doubt_ledger has_sent_rows record_returned_to share_question take_over_record""",
     "They are about unreadable, packed or ambiguous answers as a whole.": """delivery_quoted_by dismiss_replaced_answers
         end_report has_unknown_age replace_unreadable_answer retire_incomplete_answer""",
+    "It looks one row up by its key.": "holder_of_row",
+    "It lists the rows of a wholly refused file once.": "record_differences",
     "They are about jobs and batches, and not their rows.": """abandon_skip claim_balance guard_partly_accepted
         note_dropped_rows reach_back_to""",
-    "Only hosts of 0.3.0 call it, and it calls store_findings.": "add_findings",
 }
 
 Steps = dict[str, Work]

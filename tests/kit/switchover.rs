@@ -34,6 +34,11 @@ impl Pair {
         format!("postgres://{SUPERUSER}@{}/{database}?target_session_attrs=read-write", self.hosts)
     }
 
+    /// The folders of the sockets of the primary and the standby.
+    pub fn sockets(&self) -> [String; 2] {
+        [&self.primary, &self.standby].map(|server| server.address().socket_directory.display().to_string())
+    }
+
     /// From now on both servers ask these logins for their passwords. `all` stands for each login but the superuser.
     pub async fn require_passwords(&self, logins: &[&str]) -> anyhow::Result<()> {
         let rules = format!(

@@ -10,6 +10,16 @@ pub const BOUND: Duration = Duration::from_mins(1);
 const SHORTEST_PAUSE: Duration = Duration::from_millis(5);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
+/// Waits for New Year in UTC if it is less than three minutes away, and otherwise returns at once. Call it first in a
+/// test during which a yearly schedule must not run, or a yearly counter must not start again.
+#[expect(clippy::disallowed_methods, reason = "the tests' database has this machine's clock")]
+pub async fn clear_of_new_year() {
+    let year_after = |ahead: Duration| (time::OffsetDateTime::now_utc() + ahead).year();
+    while year_after(Duration::ZERO) < year_after(Duration::from_mins(3)) {
+        tokio::time::sleep(LONGEST_PAUSE).await;
+    }
+}
+
 /// Looks until `look` finds something, and returns it. `what` ends the sentence "waited in vain for …".
 pub async fn until<T, Look>(what: &str, look: Look) -> anyhow::Result<T>
 where

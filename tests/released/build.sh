@@ -3,7 +3,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-commit=ae88198782d6c05dcac2f87fc48a85d46fa5b755
+commit=598505f9be97141d4988e17a5d5af79f63285851
 released=$PWD/target/released
 if [ "$(cat "$released/commit" 2>/dev/null)" = $commit ]; then exit; fi
 # Inside this checkout, Cargo would also read our own configuration.

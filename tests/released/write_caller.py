@@ -187,6 +187,8 @@ class Speller:
             for parameter in generics["params"]:
                 if "lifetime" in parameter["kind"]:
                     lifetimes.append(parameter["name"])
+                elif constant := parameter["kind"].get("const"):
+                    types.append(f"const {parameter['name']}: {named.type(constant['type'])}")
                 elif not parameter["kind"]["type"]["is_synthetic"]:
                     types.append(f"{parameter['name']}: {self.bounds(parameter['kind']['type']['bounds'])}")
             for predicate in generics["where_predicates"]:
@@ -262,7 +264,8 @@ def shape(library: Library, path: str, item: Item) -> Iterator[str]:
     else:
         variants = [(f"{path}::{variant.name}", variant) for variant in item.children(item.inner["variants"])]
         steps = [f"let _: {own_type} = {literal(name, fields(library, one, own_type)[0])};" for name, one in variants]
-        steps.append(f"match it {{ {' | '.join(f'{name} {{ .. }}' for name, _ in variants)} => {{}} }}")
+        others = " _ => {}" if "non_exhaustive" in item.json["attrs"] else ""
+        steps.append(f"match it {{ {' | '.join(f'{name} {{ .. }}' for name, _ in variants)} => {{}}{others} }}")
     if steps:
         yield f"const _: () = {{ fn shape{generics}(it: {own_type}){conditions} {{ {' '.join(steps)} }} }};"
 

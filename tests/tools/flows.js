@@ -6,18 +6,30 @@ import axe from 'axe-core';
 const HOSTILE = '=1+1 <img src=x onerror=alert(1)>';
 const DECIDED = { Reason: 'Their clerk read the totals back', Evidence: 'Ticket 8841' };
 
-const sees = (within, text) => within.getByText(text).filter({ visible: true }).first().waitFor();
-const follow = (page, name) => page.getByRole('link', { name }).first().click();
-const press = (within, name) => within.getByRole('button', { name }).first().click();
+const sees = (within, text) => loaded(within.getByText(text).filter({ visible: true }));
+const press = async (within, name) => (await loaded(within.getByRole('button', { name }))).click();
 const becomes = (page, state) => sees(page.locator('h1'), state);
 const inbox = (page) => page.getByRole('region', { name: 'Needs a person' });
 const steps = (page) => page.getByRole('list', { name: 'Steps' });
 const search = (page, text) => page.goto(`/jobs?q=${encodeURIComponent(text)}`);
 
+/** Waits for the first match, and then for the rest of its page. A button does nothing until the page's script has run. */
+async function loaded(matches) {
+  await matches.first().waitFor();
+  await matches.page().waitForLoadState();
+  return matches.first();
+}
+
+async function follow(within, name) {
+  const link = await loaded(within.getByRole('link', { name }));
+  await link.click();
+  await link.page().waitForLoadState();
+}
+
 async function open(page, key) {
   await search(page, `key:${key}`);
   await page.locator('tbody a').first().click();
-  await page.getByRole('region', { name: 'What happened' }).waitFor();
+  await loaded(page.getByRole('region', { name: 'What happened' }));
 }
 
 /** Opens a folded part of a job's page, if there is one. */
@@ -99,7 +111,7 @@ async function download(page) {
 export async function signIn(page, token) {
   await page.locator('[name=token]').fill(token);
   await press(page, 'Sign in with the token');
-  await page.getByRole('navigation', { name: 'Sections' }).waitFor();
+  await loaded(page.getByRole('navigation', { name: 'Sections' }));
 }
 
 export async function phoneCall(page) {
@@ -248,12 +260,13 @@ export async function decisions(page) {
   const rows = inbox(page).getByRole('listitem');
   assert.match((await rows.allInnerTexts()).join(' '), /^Failed\s+acme, unsent.*Rejected\s+acme, late.*Finding/s);
   await fitsEachScreen(page, 'inbox');
-  await press(rows.filter({ hasText: 'fsync is off' }), 'Snooze…');
+  const finding = rows.filter({ hasText: 'fsync is off' });
+  await press(finding, 'Snooze…');
   await confirm(page, { Reason: 'It is a test' }, /^Done/);
-  await inbox(page).getByText('fsync is off').waitFor({ state: 'detached' });
+  await finding.waitFor({ state: 'detached' });
   await press(rows.first(), 'Retry…');
   await page.getByRole('dialog').locator('.primary').click();
-  await follow(page, 'Open the retry');
+  await follow(page, 'Open the new job');
   await becomes(page, 'Delivered');
   await press(page, 'Copy the receipt');
   const receipt = await page.evaluate('navigator.clipboard.readText()');
@@ -273,7 +286,7 @@ export async function decisions(page) {
   await sees(page, 'to /late-again.csv');
   await search(page, 'late');
   await page.getByRole('checkbox', { name: 'Select all' }).check();
-  await act(page, 'Give up', { Reason: 'Too late' }, /^Done for 1 of 2 jobs.*nothing to give up.*is given up/s);
+  await act(page, 'Give up', { Reason: 'Too late' }, /^Done for 1 of 2 jobs.*nothing to give up.*no longer needs/s);
   await page.getByRole('row', { name: /acme, late Given up/ }).waitFor();
 
   await queue(page, 'later');
@@ -294,16 +307,15 @@ export async function searches(page) {
   await page.goto('/');
   await page.keyboard.type('gj');
   await page.waitForURL(/jobs/);
-  await page.keyboard.type('/since:monday partner:ac');
+  await page.keyboard.type('/since:7d partner:ac');
   for (const key of ['ArrowDown', 'Enter', 'Enter']) await page.keyboard.press(key);
-  await page.waitForURL(/q=since%3Amonday\+partner%3Aacme/);
+  await page.waitForURL(/q=since%3A7d\+partner%3Aacme/);
   assert.equal(await page.locator('tbody tr').count(), 50);
   const lines = (await download(page)).trimEnd().split('\r\n');
   assert(lines.length === 53 && lines[1].startsWith(`"'0052","Queued","acme"`), lines[1]);
   await follow(page, 'Next page');
   await sees(page, '0001');
   assert.deepEqual(await page.locator('tbody a').allInnerTexts(), ['acme, 0002', 'acme, 0001']);
-  await page.waitForLoadState();
   await page.getByText('Save this view').click();
   await fill(page, { Name: 'This week' });
   await press(page, 'Save in this browser');
@@ -442,7 +454,7 @@ export async function answers(page) {
   await fitsEachScreen(page, 'refused-rows');
   await follow(page, 'Open the job');
   await press(page, 'Retry the refused rows…');
-  await confirm(page, { Reason: 'They have new accounts' }, /Released 2 rows/);
+  await confirm(page, { Reason: 'They have new accounts' }, /gets its 2 refused rows/);
   await page.goto('/partners/acme');
   await follow(page, 'Statement');
   await sees(page, 'Statement for acme');
@@ -468,6 +480,7 @@ export async function tokens(page) {
   await page.goto(permalink);
   await accessible(page);
   await signIn(page, token);
+  await page.waitForURL(permalink);
   await unfold(page, 'Other actions');
   await sees(page, 'Needs the role reconciler');
   assert.equal((await page.request.get('/system/tokens')).status(), 403);

@@ -1,14 +1,14 @@
 """Compares the source files in sql/ with a migrated database.
 
-    sql_sources.py migration URL NAME   writes what differs as the next migration, and applies it
-    sql_sources.py apply URL            only applies what differs; the tests do this to their template
+    sql_sources.py discard         removes the unreleased generated migration, and fails if a released migration was edited
+    sql_sources.py migration URL   writes what differs as the last migration, and applies it
+    sql_sources.py apply URL       only applies what differs; the tests do this to their template
 
 PostgreSQL is the judge of what differs. All sources are run in a transaction that is rolled back, and the catalog is compared
 before and after. So the layout of the files, and comments outside a body, never cause a migration.
 """
 
 import json
-import os
 import re
 import subprocess
 import sys
@@ -17,9 +17,12 @@ from graphlib import TopologicalSorter
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-# The last migration of the latest release, whose hosts must run on through every generated migration.
-RELEASED_SCHEMA = 83
-# tests/prepare.sh knows a generated migration by this line.
+MIGRATIONS = REPOSITORY / "migrations"
+# The last migration of the latest release. Migrations up to this one never change.
+RELEASED_SCHEMA = 107
+# Whether hosts of the latest release may keep running on the new schema.
+IS_ROLLING_UPGRADE = False
+# A generated migration is recognized by this line.
 HEAD = "-- `make prepare` generated this migration from sql/. Edit the files there.\n"
 # Quoted bodies may call each other in circles. tests/prepare.sh checks them once all exist.
 UNCHECKED = "SET LOCAL check_function_bodies = off;\n"
@@ -182,29 +185,38 @@ def located(sources: list[Source]) -> str:
     return "".join(f"\\echo In {each.file.relative_to(REPOSITORY)}, at {each.name}:\n{each.replacing()}" for each in sources)
 
 
-def write_migration(url: str, name: str) -> None:
-    if not re.fullmatch(r"[a-z0-9_]+", name):
-        sys.exit(f"{name!r} cannot name a migration; use small letters, digits and underscores")
+def discard_generated() -> None:
+    git = ["git", "diff", "--name-only", "--no-renames", "--diff-filter=MD", "HEAD", "--", "migrations"]
+    for edited in subprocess.check_output(git, cwd=REPOSITORY, text=True).splitlines():
+        if int(Path(edited).name[:4]) <= RELEASED_SCHEMA:
+            sys.exit(f"{edited} is released, so databases would refuse a changed copy. Restore it, and write a new migration.")
+    for file in MIGRATIONS.glob("*.sql"):
+        if int(file.name[:4]) > RELEASED_SCHEMA and file.read_text().startswith(HEAD):
+            file.unlink()
+
+
+def write_migration(url: str) -> None:
     if not (changes := difference(url)):
         return
-    # A trigger that is only redefined is dropped with `IF EXISTS`.
-    dropped = re.findall(r"^DROP (?!\w+ IF EXISTS).*", changes, re.MULTILINE)
-    if dropped and not os.environ.get("MAY_DROP"):
-        advice = "sql/ no longer has these. If no released host needs them, repeat this with MAY_DROP=1."
-        sys.exit("\n".join([*dropped, advice]))
-    migrations = REPOSITORY / "migrations"
-    number = max(int(file.name[:4]) for file in migrations.glob("*.sql")) + 1
-    admission = f"INSERT INTO migration_compatibility (version, oldest_schema) VALUES ({number}, {RELEASED_SCHEMA});\n"
-    text = f"{HEAD}\n{UNCHECKED}\n{changes}\n{admission}"
+    number = max(int(file.name[:4]) for file in MIGRATIONS.glob("*.sql")) + 1
+    text = f"{HEAD}\n{UNCHECKED}\n{changes}"
+    if IS_ROLLING_UPGRADE:
+        # A trigger that is only redefined is dropped with `IF EXISTS`.
+        if dropped := re.findall(r"^DROP (?!\w+ IF EXISTS).*", changes, re.MULTILINE):
+            advice = "sql/ no longer has these. If no released host needs them, drop them in a written migration."
+            sys.exit("\n".join([*dropped, advice]))
+        text += f"\nINSERT INTO migration_compatibility (version, oldest_schema) VALUES ({number}, {RELEASED_SCHEMA});\n"
     run(url, text, "COMMIT")
-    (migrations / f"{number:04}_{name}.sql").write_text(text)
-    print(f"prepare: wrote migrations/{number:04}_{name}.sql", file=sys.stderr)
+    (MIGRATIONS / f"{number:04}_functions.sql").write_text(text)
+    print(f"prepare: wrote migrations/{number:04}_functions.sql", file=sys.stderr)
 
 
 def main() -> None:
     match sys.argv[1:]:
-        case ["migration", url, name]:
-            write_migration(url, name)
+        case ["discard"]:
+            discard_generated()
+        case ["migration", url]:
+            write_migration(url)
         case ["apply", url]:
             run(url, UNCHECKED + difference(url), "COMMIT")
         case _:

@@ -1,7 +1,8 @@
 """Turns the output of `pg_dump --schema-only --no-owner` into schema.sql. tests/prepare.sh runs it as a filter.
 
-pg_dump sorts by kind of object. This script puts everything about one table, view or function together, turns COMMENT
-statements into comments above their subject, and merges grants. It fails on a statement that it cannot place.
+pg_dump sorts by kind of object. This script puts everything about one table or type together, turns COMMENT
+statements into comments above their subject, and merges grants. It leaves out functions, views and triggers, whose
+sources are in sql/. It fails on a statement that it cannot place.
 """
 
 import re
@@ -11,9 +12,9 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 
 HEAD = """\
--- The schema that the files in migrations/ lead to: the tables, views, types and functions, each by name.
+-- The tables and types that the files in migrations/ lead to. Functions, views and triggers are in sql/.
 --
--- `make prepare` generates this file. To change the schema, edit sql/ or add a migration, and run that command.
+-- `make prepare` generates this file. To change a table, write a migration, and run that command.
 -- The file is for reading. Only `waybill migrate` sets a database up, and it also inserts the rows of the `allowed_*` tables.
 """
 
@@ -21,7 +22,8 @@ ENTRY = re.compile(r"^--\n-- Name: (.*); Type: (.*); Schema: .*\n--\n", re.MULTI
 COMMENT = re.compile(r"COMMENT ON (?:COLUMN \S+\.(\w+)|.*?) IS '(.*)';", re.DOTALL)
 GRANT = re.compile(r"GRANT (\S+) ON (TABLE|FUNCTION) .* TO (\w+);")
 DEFAULT_SEQUENCE = re.compile(r" \(\s+SEQUENCE NAME \S+\s+START WITH 1\s+INCREMENT BY 1\s+NO MINVALUE\s+NO MAXVALUE\s+CACHE 1\s+\)")
-KINDS = ["TABLE", "VIEW", "TYPE", "FUNCTION"]
+WRITTEN_KINDS = ["TABLE", "TYPE"]
+KINDS = [*WRITTEN_KINDS, "VIEW", "FUNCTION"]
 
 
 @dataclass
@@ -47,7 +49,7 @@ def read(dump: str) -> dict[str, Subject]:
             if name in subjects:
                 sys.exit(f"write_schema.py: two objects are called {name}")
             subjects[name] = Subject(kind, text)
-        else:
+        elif "TRIGGER" not in (kind, title.split()[0]):
             add(subjects[re.findall(r"public\.(\w+)", text)[0]], kind, text)
     return subjects
 
@@ -77,8 +79,7 @@ def write(name: str, subject: Subject) -> str:
     for line in subject.definition.splitlines():
         if column := re.match(r'    "?(\w+)', line):
             lines += wrap(subject.comments.pop(column[1], ""), "    -- ", "    -- ")
-        # A function's body stays as it was written.
-        lines.append(line if subject.kind == "FUNCTION" else line.replace("public.", ""))
+        lines.append(line.replace("public.", ""))
     if subject.comments:
         sys.exit(f"write_schema.py: {name} has comments without a place: {subject.comments}")
     lines += [statement.replace("public.", "") for statement in subject.statements]
@@ -86,15 +87,14 @@ def write(name: str, subject: Subject) -> str:
     for role, privileges in sorted(subject.grants.items()):
         for privilege, columns in privileges.items():
             roles[f"{privilege} ({', '.join(columns)})" if columns else privilege].append(role)
-    target = f"FUNCTION {name}" if subject.kind == "FUNCTION" else name
     for privilege, holders in sorted(roles.items()):
-        lines += wrap(f"GRANT {privilege} ON {target} TO {', '.join(holders)};", "", "    ")
+        lines += wrap(f"GRANT {privilege} ON {name} TO {', '.join(holders)};", "", "    ")
     return "\n".join(lines) + "\n"
 
 
 def main() -> None:
     subjects = sorted(read(sys.stdin.read()).items(), key=lambda item: (KINDS.index(item[1].kind), item[0]))
-    sys.stdout.write("\n".join([HEAD, *(write(name, subject) for name, subject in subjects)]))
+    sys.stdout.write("\n".join([HEAD, *(write(name, subject) for name, subject in subjects if subject.kind in WRITTEN_KINDS)]))
 
 
 if __name__ == "__main__":

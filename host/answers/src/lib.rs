@@ -2,7 +2,7 @@
 //!
 //! A round at a destination has two steps. `folder` stores each new file as it was fetched, and changes nothing at the
 //! partner. `reading` then reads what is stored, so an answer survives a crash even if the partner offers it only once.
-//! At an API, `api_results` takes the place of `folder`. The database ties the findings to jobs and adds them up.
+//! At an API, `api_results` takes the place of `folder`. `recorder` stores the findings, which the database matches to jobs.
 
 mod api_results;
 mod error;
@@ -12,6 +12,7 @@ mod memory;
 mod other_kinds;
 mod pages;
 mod reading;
+mod recorder;
 mod round_session;
 mod visit;
 

@@ -1,36 +1,71 @@
 //! Has the readers try each stored answer in turn, and records the findings while they do.
 
+use std::time::Duration;
+
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
-use tokio_util::task::AbortOnDropHandle;
+use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_plugin::{AnswerError, AnswerReading};
-use waybill_rules::answers::{AnswerResult, Finding, ReaderChoice, Subject, TieBy};
+use waybill_rules::answers::{AnswerResult, Finding, ReaderChoice, Subject};
 use waybill_rules::policy::Upload;
-use waybill_source::{RowLabel, RowSecret};
+use waybill_source::RowSecret;
 use waybill_spool::SpoolFile;
-use waybill_store::answers::reading::{self, Reading, ReadingEnd, RecordedFinding, UnreadAnswer};
+use waybill_store::answers::reading::{self, Reading, ReadingEnd, UnreadAnswer};
+use waybill_store::answers::{fetching, verdicts};
 use waybill_store::rows::records;
 use waybill_uploads::UploadError;
 
 use crate::error::RoundError;
+use crate::recorder::{Recorder, WAITING_CALLS};
+use crate::round_session::LONGEST_ROUND;
 use crate::visit::Visit;
 use crate::{other_kinds, pages};
 
-/// How many findings one statement records.
-const CHUNK_FINDINGS: usize = 4096;
-/// A reader goes on while the findings of so many of its calls wait for the database.
-const WAITING_CALLS: usize = 4;
-/// Stands before the word that names a group, so that its digest is no row's. The words of findings have no such character.
-const GROUP_MARK: &str = "\0";
-
 /// Reads all answers that wait. One that fails for a reason of the host's does not keep the others waiting.
 pub(crate) async fn read_stored(visit: &Visit<'_>, at_hand: Option<&(Uuid, SpoolFile)>) -> Result<(), RoundError> {
-    let mut result = Ok(());
+    verdicts::judge_pending(visit.pool).await?;
+    let (mut result, began) = (Ok(()), Instant::now());
     for answer in reading::unread(visit.pool, visit.round, &visit.rules.digest).await? {
-        result = result.and(read_one(visit, &answer, at_hand).await);
+        if !answer.is_rereading {
+            result = result.and(read_one(visit, &answer, at_hand).await);
+        } else if began.elapsed() < LONGEST_ROUND {
+            result = result.and(read_again(visit, &answer).await);
+        } else {
+            fetching::go_on_after(visit.pool, visit.round, Duration::ZERO).await?;
+            break;
+        }
     }
     result
+}
+
+/// An answer that can no longer be opened, as after a change of keys, says nothing about the reader. Its first reading stands.
+async fn read_again(visit: &Visit<'_>, answer: &UnreadAnswer) -> Result<(), RoundError> {
+    if let Some(upload) = &answer.content {
+        match content_of(visit, upload, None).await {
+            Ok(file) if can_open(visit, answer, &file).await? => {
+                return read_one(visit, answer, Some(&(upload.id, file))).await;
+            }
+            Ok(_) | Err(UploadError::Lost) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    tracing::info!(name = answer.name, "a kept answer cannot be opened any more, so its first reading stands");
+    Ok(reading::discard_rereading(visit.pool, answer.id).await?)
+}
+
+async fn can_open(visit: &Visit<'_>, answer: &UnreadAnswer, file: &SpoolFile) -> Result<bool, RoundError> {
+    for Visit { served, reader, spool, .. } in visit.readers_of(&answer.name) {
+        let opening = async {
+            served.bundle.open_answer(reader, &served.destination, file.clone(), spool).await?.next_report().await
+        };
+        match opening.await {
+            Ok(_) => return Ok(true),
+            Err(AnswerError::Unreadable(_)) => {}
+            Err(AnswerError::Host(why)) => return Err(RoundError::Reading(why)),
+        }
+    }
+    Ok(false)
 }
 
 async fn read_one(
@@ -140,14 +175,12 @@ async fn read_file(
     answer: &UnreadAnswer,
     file: SpoolFile,
 ) -> Result<(ReadingEnd, bool), RoundError> {
-    let pattern = &visit.rules.name;
-    let named = pattern.quote_in(&answer.name).zip(pattern.quotes());
-    let mut recorder = Recorder { visit, reading, secret: row_secret(visit).await?, named, next_number: 0 };
+    let mut recorder = Recorder::new(visit, reading, row_secret(visit).await?, &answer.name);
     let (sender, receiver) = mpsc::channel(WAITING_CALLS);
     let (read, recorded) =
         tokio::join!(Box::pin(pages::read(visit, answer, file.clone(), sender)), recorder.record_all(receiver));
     recorded?;
-    let has_findings = recorder.next_number > 0;
+    let has_findings = recorder.has_findings;
     match read {
         Ok(AnswerReading { is_answer, other_kinds: others, reader_digest, signed_by, was_encrypted }) => {
             if is_answer
@@ -159,7 +192,7 @@ async fn read_file(
             // Where only refusals or returns are expected, an answer that is about no delivery is normal.
             if is_answer
                 && !has_findings
-                && (named.is_some() || !(visit.rules.accepts_by_silence || visit.rules.reads_returns))
+                && (recorder.named.is_some() || !(visit.rules.accepts_by_silence || visit.rules.reads_returns))
             {
                 recorder.record(vec![without_statements(visit)]).await?;
             }
@@ -173,7 +206,7 @@ async fn read_file(
 /// What an answer without any statement says of the delivery that its name quotes.
 fn without_statements(visit: &Visit<'_>) -> Finding {
     let result = if visit.rules.accepts_unnamed_rows { AnswerResult::Accepted } else { AnswerResult::Received };
-    Finding { delivery: None, subject: Subject::File, code: String::new(), result, is_notice: false, reason: None }
+    Finding::implied(None, Subject::File, result)
 }
 
 /// Returns the secret of the record of rows that the partner quotes. Without a `row_key`, the digests only tell rows
@@ -185,90 +218,4 @@ async fn row_secret(visit: &Visit<'_>) -> Result<RowSecret, RoundError> {
     let mut secret = [0; 32];
     secret.iter_mut().zip(destination.id.as_bytes()).for_each(|(byte, of_id)| *byte = *of_id);
     Ok(RowSecret::new(record.map_or(&secret, |record| &record.secret.0)))
-}
-
-struct Recorder<'a> {
-    visit: &'a Visit<'a>,
-    reading: Reading,
-    secret: RowSecret,
-    /// What the answer's name quotes.
-    named: Option<(&'a str, TieBy)>,
-    next_number: i32,
-}
-
-impl Recorder<'_> {
-    /// Records until the reader has ended. After a failure the channel is closed, which ends the reader.
-    async fn record_all(&mut self, mut receiver: mpsc::Receiver<Vec<Finding>>) -> Result<(), RoundError> {
-        let mut waiting = Vec::new();
-        while receiver.recv_many(&mut waiting, WAITING_CALLS).await > 0 {
-            let mut gathered = Vec::new();
-            for mut findings in waiting.drain(..) {
-                if findings.is_empty() {
-                    self.record(std::mem::take(&mut gathered)).await?;
-                    reading::end_report(self.visit.pool, self.reading).await?;
-                }
-                gathered.append(&mut findings);
-            }
-            self.record(gathered).await?;
-        }
-        Ok(())
-    }
-
-    async fn record(&mut self, findings: Vec<Finding>) -> Result<(), RoundError> {
-        let mut findings = findings.into_iter();
-        while findings.len() > 0 {
-            let chunk: Vec<_> = findings.by_ref().take(CHUNK_FINDINGS).map(|finding| self.convert(finding)).collect();
-            // The reader computes in this task, and would hold up the statement.
-            let (pool, reading) = (self.visit.pool.clone(), self.reading);
-            let adding = tokio::spawn(async move { reading::add_findings(&pool, reading, &chunk).await });
-            if !AbortOnDropHandle::new(adding).await.map_err(|error| RoundError::Reading(error.to_string()))?? {
-                return Err(RoundError::Reading("another host has begun to read it".to_owned()));
-            }
-        }
-        Ok(())
-    }
-
-    fn convert(&mut self, finding: Finding) -> RecordedFinding {
-        let Finding { delivery, subject, code, result, is_notice, reason } = finding;
-        let counted = match subject {
-            // Where the builder joins or splits rows, the partner rightly counts another number than the file had.
-            Subject::Total(rows) | Subject::Count(rows) if !self.visit.served.bundle.manifest.merges_rows() => {
-                Some(rows)
-            }
-            Subject::Count(rows) if result != AnswerResult::Accepted => Some(rows),
-            _ => None,
-        };
-        let labeled = |label: RowLabel<'_>| Some(label.digest(&self.secret));
-        let by_label = self.visit.rules.quotes_labels;
-        let (subject, digest, words) = match subject {
-            Subject::Count(_) => ("count", None, None),
-            Subject::Total(_) => ("total", None, None),
-            Subject::File => ("file", None, None),
-            Subject::Row(words) if by_label => ("row", labeled(RowLabel::Word(&words.join(" "))), Some(words)),
-            Subject::Group(word) if by_label => ("group", labeled(RowLabel::Word(&word)), Some(vec![word])),
-            Subject::Row(words) => ("row", Some(self.secret.key(words.iter().map(String::as_str))), Some(words)),
-            Subject::Line(line) => ("line", labeled(RowLabel::Line(line)), Some(vec![format!("line {line}")])),
-            Subject::Position { row, of } => {
-                ("line", labeled(RowLabel::Position { row, of }), Some(vec![format!("row {row} of {of}")]))
-            }
-            Subject::Group(word) => ("group", Some(self.secret.key([GROUP_MARK, word.as_str()])), Some(vec![word])),
-        };
-        let named = self.named.filter(|_| delivery.is_none());
-        // Nobody needs the key of a row that is simply accepted, which may be personal data.
-        let is_shown = is_notice || result != AnswerResult::Accepted;
-        self.next_number += 1;
-        RecordedFinding {
-            number: self.next_number,
-            quote: delivery.or(named.map(|(word, _)| word.to_owned())),
-            quoted_as: named.map(|(_, kind)| kind.code().to_owned()),
-            subject: subject.to_owned(),
-            digest,
-            words: words.filter(|_| is_shown),
-            counted: counted.map(u64::cast_signed),
-            result: result.code().to_owned(),
-            code,
-            reason,
-            is_notice,
-        }
-    }
 }

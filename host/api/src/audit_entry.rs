@@ -3,15 +3,19 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
+use waybill_operations::OperationError;
 use waybill_store::audit::{self, NewEntry};
 use waybill_store::{Pool, StoreError};
 
+use crate::idempotency;
 use crate::operation::Caller;
 use crate::requests::fields::MOST_WORDS;
 use crate::route::Route;
 
 /// The fields in which a person states something besides the reason, by operation. None of them holds a tenant's data.
-const STATEMENTS: [(&str, &[&str]); 19] = [
+const STATEMENTS: [(&str, &[&str]); 21] = [
+    ("job.give_up", &["rows"]),
+    ("row.confirm", &["answer"]),
     ("database.recover", &["confirm", "host_missing", "anyway"]),
     ("job.approve", &["checksum"]),
     ("job.download", &["file", "clear_text"]),
@@ -72,5 +76,14 @@ impl Entry {
 
     pub async fn record(&self, pool: &Pool, outcome: Option<&str>) -> Result<i64, StoreError> {
         audit::record_with_statements(pool, &self.request, &self.stated, outcome).await
+    }
+}
+
+pub(crate) fn outcome_of(result: &Result<Value, OperationError>) -> &str {
+    match result {
+        Ok(answer) => answer.get("outcome").and_then(Value::as_str).unwrap_or("Done"),
+        Err(error) if idempotency::may_have_happened(error) => "NotKnown",
+        Err(OperationError::Refused(refusal)) => &refusal.code,
+        Err(_) => "Failed",
     }
 }

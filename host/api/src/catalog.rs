@@ -9,6 +9,7 @@ use crate::requests::{
     resends, rows, schedules, serial, statements,
 };
 use crate::route::Limiting::{ByFilter, BySubject, NotNeeded};
+use crate::verbs;
 
 /// All operations, in the order in which the API's documentation lists them. A token that is limited to destinations can use
 /// only those that say how they are limited.
@@ -16,6 +17,11 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<job_changes::CreateJob>().limited(BySubject),
     Endpoint::of::<job_changes::SendFile>().limited(BySubject),
     Endpoint::of::<job_changes::EditJob>().limited(BySubject),
+    Endpoint::of::<verbs::Retry>().limited(BySubject),
+    Endpoint::of::<verbs::Resend>().limited(BySubject),
+    Endpoint::of::<verbs::Settle>().limited(BySubject),
+    Endpoint::of::<verbs::GiveUp>().limited(BySubject),
+    Endpoint::of::<verbs::Resume>().limited(BySubject),
     Endpoint::of::<holds::ApproveJob>().limited(BySubject),
     Endpoint::of::<holds::ReleaseTurn>().limited(BySubject),
     Endpoint::of::<holds::GiveUpJob>().limited(BySubject),
@@ -52,7 +58,7 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<serial::ShowSerial>().limited(BySubject),
     Endpoint::of::<serial::StateSerial>().limited(BySubject),
     Endpoint::of::<rows::FindRow>().limited(BySubject),
-    Endpoint::of::<rows::SkipRows>().limited(BySubject),
+    Endpoint::of::<rows::SkipRows>().limited(BySubject).finished_by(rows::finish_skip),
     Endpoint::of::<rows::ReleaseRows>().limited(BySubject),
     Endpoint::of::<rows::ConfirmRows>().limited(BySubject),
     Endpoint::of::<owed_rows::BalanceRows>().limited(BySubject),

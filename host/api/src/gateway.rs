@@ -14,7 +14,7 @@ use waybill_store::audit::{self, NewEntry};
 use waybill_store::{self as store, Pool};
 use waybill_uploads::{Content, Uploads};
 
-use crate::audit_entry::Entry;
+use crate::audit_entry::{Entry, outcome_of};
 use crate::authorize::{self, forbidden};
 use crate::operation::{Caller, Context, Endpoint, PartnersDirectory, Result};
 use crate::route::{Route, Scope};
@@ -165,10 +165,16 @@ impl Gateway {
             tenant_of_job = Some(only);
         }
         if let (Some(tenant), Some(Value::String(job))) = (tenant_of_job, call.input.get_mut("job")) {
-            let named = jobs::named(&self.pool, tenant, own, job).await?;
-            *job = if route.writes() { named.to_change } else { named.to_read }.id.to_string();
-            doubt = named.doubt.filter(|_| route.writes());
-            entry.target.clone_from(job);
+            match jobs::named(&self.pool, tenant, own, job).await {
+                Ok(named) if route.is_verb() => entry.target = named.to_read.id.to_string(),
+                Err(OperationError::Refused(_)) if route.is_verb() => {}
+                Err(error) => return Err(error),
+                Ok(named) => {
+                    *job = if route.writes() { named.to_change } else { named.to_read }.id.to_string();
+                    doubt = named.doubt.filter(|_| route.writes());
+                    entry.target.clone_from(job);
+                }
+            }
         }
         let context = Context {
             pool: pool.clone(),
@@ -187,7 +193,7 @@ impl Gateway {
 
     async fn tenants(&self, route: &Route, call: &Call) -> Result<Vec<uuid::Uuid>> {
         let grants = &call.caller.grants;
-        if call.tenant.is_none() && route.spans_tenants {
+        if call.tenant.is_none() && (route.spans_tenants || route.is_verb()) {
             let covered = authorize::tenants_of_list(&self.pool, grants, &call.input).await?;
             if !covered.is_empty() {
                 return Ok(covered);
@@ -214,12 +220,7 @@ impl Gateway {
         let result =
             idempotency::once(&self.pool, route, context, &input, self.run(endpoint, context, input.clone(), doubt))
                 .await;
-        let outcome = match &result {
-            Ok(answer) => answer.get("outcome").and_then(Value::as_str).unwrap_or("Done"),
-            Err(error) if idempotency::may_have_happened(error) => "NotKnown",
-            Err(OperationError::Refused(refusal)) => &refusal.code,
-            Err(_) => "Failed",
-        };
+        let outcome = outcome_of(&result);
         let recorded = match begun {
             Some(begun) => audit::finish(&self.pool, begun, outcome).await,
             None if result.is_err() => entry.record(&self.pool, Some(outcome)).await.map(drop),
@@ -251,6 +252,7 @@ impl Gateway {
         if !endpoint.route.at_worker {
             return (endpoint.run)(context, input).await.map_err(retirement::explain_refusal);
         }
+        let finish = endpoint.after_worker.map(|finish| (finish, input.clone()));
         let input = (endpoint.for_worker)(context, input).await?;
         let serves = |worker: &&LocalWorker| {
             worker
@@ -260,9 +262,13 @@ impl Gateway {
                 .is_none_or(|(registry, subject)| relay::subjects(registry).contains(&subject))
         };
         let request = relay::Request::new(&endpoint.route, context, input.clone());
-        match self.worker.as_ref().filter(serves) {
-            Some(worker) => request.run(&worker.pool, &self.partners, worker.registry.clone()).await,
-            None => request.pass_on(&self.pool).await,
+        let answer = match self.worker.as_ref().filter(serves) {
+            Some(worker) => request.run(&worker.pool, &self.partners, worker.registry.clone()).await?,
+            None => request.pass_on(&self.pool).await?,
+        };
+        match finish {
+            Some((finish, asked)) => finish(context, asked, answer).await,
+            None => Ok(answer),
         }
     }
 }

@@ -15,6 +15,7 @@ pub mod relay;
 pub mod requests;
 mod route;
 pub mod secret;
+pub mod verbs;
 
 pub use catalog::ENDPOINTS;
 pub use gateway::{Call, Gateway, LocalWorker};

@@ -44,7 +44,8 @@ pub(crate) async fn resolve_subjects(
     if let Some(Value::String(typed)) = input.get_mut("destination") {
         *typed = destination(pool, tenant, own, typed).await?.to_string();
     }
-    if let Some(Value::String(typed)) = input.get_mut("answer") {
+    // The answer to a question has the same field as the id of a partner's answer.
+    if let Some(Value::String(typed)) = input.get_mut("answer").filter(|word| *word != "yes" && *word != "no") {
         *typed = answer(pool, tenant, own, typed).await?.to_string();
     }
     Ok(())

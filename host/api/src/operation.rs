@@ -80,6 +80,22 @@ impl Context {
         self.caller.name.clone()
     }
 
+    /// The context for a step at another tenant, for which the caller is known to have the role.
+    pub(crate) fn for_tenant(&self, tenant: Uuid) -> Self {
+        Self {
+            pool: self.pool.clone(),
+            caller: self.caller.clone(),
+            tenant,
+            tenants: vec![tenant],
+            idempotency_key: None,
+            partners: self.partners.clone(),
+            registry: self.registry.clone(),
+            uploads: self.uploads.clone(),
+            file: None.into(),
+            download: None.into(),
+        }
+    }
+
     /// True if the caller has this role for the request's tenant.
     pub fn has_role(&self, role: AccessRole) -> bool {
         self.caller.grants.allow(role, Some(self.tenant))
@@ -123,7 +139,11 @@ pub struct Endpoint {
     pub answer: fn(&mut SchemaGenerator) -> Schema,
     pub(crate) run: fn(&Context, Value) -> BoxFuture<'_, Result<Value>>,
     pub(crate) for_worker: fn(&Context, Value) -> BoxFuture<'_, Result<Value>>,
+    pub(crate) after_worker: Option<AfterWorker>,
 }
+
+/// Gets the request as it came, and the worker's answer.
+type AfterWorker = fn(&Context, Value, Value) -> BoxFuture<'_, Result<Value>>;
 
 impl Endpoint {
     pub(crate) const fn of<O: Operation>() -> Self {
@@ -134,7 +154,12 @@ impl Endpoint {
             answer: SchemaGenerator::subschema_for::<O::Answer>,
             run: run::<O>,
             for_worker: for_worker::<O>,
+            after_worker: None,
         }
+    }
+
+    pub(crate) const fn finished_by(self, finish: AfterWorker) -> Self {
+        Self { after_worker: Some(finish), ..self }
     }
 
     /// Opens the operation to tokens that are limited to destinations.

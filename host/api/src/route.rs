@@ -108,6 +108,11 @@ impl Route {
             .fold(self.role.as_str().to_owned(), |first, other| format!("{first} or {}", other.as_str()))
     }
 
+    /// A verb has a plan. It is about a whole delivery, so it decides by itself which job a key means.
+    pub fn is_verb(&self) -> bool {
+        self.name.starts_with("action.")
+    }
+
     pub fn has_json_body(&self) -> bool {
         self.method != "GET" && !self.takes_file
     }

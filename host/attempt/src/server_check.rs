@@ -151,9 +151,9 @@ fn describe_contradictions(context: &AttemptContext, against: &[&Finding]) -> St
     if against.len() > MOST_LISTED {
         points.push(format!("and {} more", against.len() - MOST_LISTED));
     }
-    let (id, resume) = (context.destination.id, resume_command(context));
+    let resume = resume_command(context);
     format!(
-        "the contract promises more than the server does: {}. Have the partner fix it, or correct partner.toml and raise `revision`. Then run: waybill partner check {id} --as YOU, and once it agrees: {resume}",
+        "the contract promises more than the server does: {}. Have the partner fix it, or correct partner.toml and raise `revision`. Then run: {resume}",
         points.join("; ")
     )
 }

@@ -26,7 +26,7 @@ macro_rules! builtin {
 
 const CSV: Builtin = builtin!("csv", "builder", "CSV, with any delimiter and encoding");
 
-pub static ALL: [Builtin; 16] = [
+pub static ALL: [Builtin; 18] = [
     CSV,
     builtin!("fixed-width", "builder", "fixed-width records, with header and trailer"),
     builtin!("json-lines", "builder", "one JSON object a line"),
@@ -41,8 +41,10 @@ pub static ALL: [Builtin; 16] = [
     builtin!("x12", "answers", "the X12 acknowledgments TA1, 997 and 999, and the advice 824"),
     builtin!("csv", "answers", "CSV with a result in each line"),
     builtin!("json", "answers", "JSON or JSON lines, with results at the paths that you name"),
-    builtin!("xml", "answers", "XML with results at the paths that you name, such as camt.054"),
-    builtin!("fixed-width", "answers", "fixed-width records of several types, such as NACHA returns"),
+    builtin!("xml", "answers", "XML with results at the paths that you name"),
+    builtin!("fixed-width", "answers", "fixed-width records of several types"),
+    builtin!("camt054", "answers", "the returns in a bank's notification, ISO 20022 camt.054"),
+    builtin!("nacha", "answers", "ACH returns and notices of change"),
 ];
 
 /// Finds a builder or a destination plugin.

@@ -8,6 +8,8 @@ const liveButton = document.getElementById('live');
 /** The button whose form the dialog shows. */
 let opener = '';
 let latestRefresh = 0;
+/** The dialog's latest request for its plan. */
+let planning = Promise.resolve();
 
 /** @param {string} html */
 const parse = (html) => new DOMParser().parseFromString(html, 'text/html');
@@ -74,9 +76,28 @@ function withdrawIfGone() {
 }
 
 /** @param {HTMLFormElement} form */
+const fieldsOf = (form) => new URLSearchParams([...new FormData(form)].map(([name, value]) => [name, String(value)]));
+
+const newKey = () => crypto.getRandomValues(new Uint32Array(4)).join('-');
+
+/** Shows what the form of a verb would do, once its choices are made. @param {HTMLFormElement} form */
+function showPlan(form) {
+  const place = form.querySelector('.plan');
+  if (!place || form.querySelector('select:invalid, [type=radio]:invalid')) return;
+  const body = fieldsOf(form);
+  body.delete('confirm');
+  body.set('dry_run', 'on');
+  if (body.has('reason')) body.set('reason', 'a dry run');
+  planning = planning
+    .then(() => fetch(form.action, { method: 'POST', body, headers: { 'Idempotency-Key': newKey() } }))
+    .then((response) => (response.ok ? response.text() : Promise.reject(response.status)))
+    .then((html) => place.replaceChildren(...parse(html).body.childNodes))
+    .catch(() => place.replaceChildren('The host has not said what this would do.'));
+}
+
+/** @param {HTMLFormElement} form */
 function submit(form) {
-  const fields = new URLSearchParams();
-  for (const [name, value] of new FormData(form)) fields.append(name, String(value));
+  const fields = fieldsOf(form);
   const inputs = [...form.querySelectorAll('input')];
   for (const input of inputs.filter(({ type, value }) => type === 'datetime-local' && value)) {
     fields.set(input.name, new Date(input.value).toISOString());
@@ -89,7 +110,7 @@ function submit(form) {
   }
   if (file) fields.set('file_name', file.name);
   // A second click sends the same key, so that the host does the work once.
-  form.dataset.key ??= crypto.getRandomValues(new Uint32Array(4)).join('-');
+  form.dataset.key ??= newKey();
   const request = new XMLHttpRequest();
   request.open('POST', file ? `${form.action}&${fields}` : form.action);
   request.setRequestHeader('Idempotency-Key', form.dataset.key);
@@ -115,6 +136,7 @@ function answered(form, request) {
       form,
       'No answer came, so it is not known whether this was done. You can send it again: it is done at most once.',
     );
+  if (request.status === 200 && dialog?.contains(form) && !form.querySelector('[data-done]')) showPlan(form);
   if (form.querySelector('[data-selection]') && form.querySelector('[data-done]')) clearSelection();
   const next = form.querySelector('[data-follow], [data-direct] [data-done] a');
   if (next instanceof HTMLAnchorElement) location.assign(next.href);
@@ -136,6 +158,7 @@ async function clicked(button) {
     dialog.showModal();
     const form = dialog.querySelector('form');
     if (form && 'onOpening' in form.dataset) submit(form);
+    else if (form) showPlan(form);
   } else if ('close' in button.dataset) {
     dialog?.close();
   } else if ('copy' in button.dataset && button.previousElementSibling) {
@@ -180,7 +203,18 @@ document.addEventListener('click', ({ target }) => {
 document.addEventListener('submit', (event) => {
   if (!(event.target instanceof HTMLFormElement && 'action' in event.target.dataset)) return;
   event.preventDefault();
-  if (!event.target.dataset.busy) submit(event.target);
+  const form = event.target;
+  if (form.dataset.busy) return;
+  form.dataset.busy = 'yes';
+  planning.then(() => {
+    delete form.dataset.busy;
+    submit(form);
+  });
+});
+
+dialog?.addEventListener('change', ({ target }) => {
+  const form = target instanceof Element && !target.matches('[name=reason], [name=evidence]') && target.closest('form');
+  if (form) showPlan(form);
 });
 
 let previousKey = '';

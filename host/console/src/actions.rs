@@ -3,9 +3,11 @@
 use maud::{Markup, html};
 use serde_json::{Map, Value};
 use uuid::Uuid;
+use waybill_api::requests::fields::Done;
 use waybill_api::requests::job_reads::ShowJob;
 use waybill_api::requests::recovery::RecoverDatabase;
-use waybill_api::requests::{access, bulk, job_changes, kept_files, owed_rows, partners, periods, resends};
+use waybill_api::requests::{access, bulk, job_changes, kept_files, owed_rows, partners, periods};
+use waybill_api::verbs::Performed;
 use waybill_api::{ENDPOINTS, Operation, Route};
 use waybill_operations::jobs::kept::Previews;
 use waybill_operations::partners::Preview;
@@ -154,6 +156,8 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
         [job_changes::CreateJob::ROUTE.name, job_changes::SendFile::ROUTE.name, periods::RunNow::ROUTE.name];
     Ok(if creations.contains(&route.name) {
         html! { p.note.good { "The job is created. " a data-follow href=(visit.job_link(field("job"))) { "Open it" } } }
+    } else if route.is_verb() {
+        verb(visit, &serde_json::from_value(answer.clone())?)
     } else if visit.parameter("dry_run").is_some() {
         html! { p.note.idle { b { "Dry run. " } (prose(visit, field("sentence"))) } }
     } else if route.name == RecoverDatabase::ROUTE.name {
@@ -194,10 +198,22 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
                 @if !is_look && !field("sentence").is_empty() { (prose(visit, &words::sentence(field("sentence")))) }
             }
             @if is_pending { p.faint { "The page will show the result." } }
-            @if !field("replacement").is_empty() { p { a href=(visit.job_link(field("replacement"))) { "Open the retry" } } }
-            @if route.name == resends::ResendJob::ROUTE.name { p { a href=(visit.job_link(field("job"))) { "Open the resend" } } }
         }
     })
+}
+
+/// A plan comes with its code, so that the form is refused if the facts change before it is sent.
+fn verb(visit: &Visit<'_>, done: &Done<Performed>) -> Markup {
+    let Performed { plan_code, created_jobs, more, .. } = &done.about;
+    let (is_plan, is_blocked) = (done.outcome == "DryRun", more.get("is_blocked") == Some(&true.into()));
+    html! {
+        div.note.idle[is_plan].warn[is_blocked].good[!is_plan && !is_blocked] {
+            @if !is_plan { b { @if is_blocked { "Its jobs still wait. " } @else { "Done. " } } }
+            @for line in done.sentence.lines().filter(|line| !line.is_empty()) { p { (prose(visit, line)) } }
+        }
+        @if is_plan { input type="hidden" name="confirm" value=(plan_code); }
+        @if let [job] = created_jobs.as_slice() { p { a href=(visit.job_link(job)) { "Open the new job" } } }
+    }
 }
 
 fn table_of<const N: usize>(columns: [&'static str; N], rows: impl Iterator<Item = [String; N]>) -> Markup {

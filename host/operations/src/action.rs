@@ -45,6 +45,8 @@ pub enum Action {
         /// The person must say what becomes of its rows.
         has_rows: bool,
     },
+    /// Sends what was refused or not delivered beneath a set or a run, or builds a file again that was not approved.
+    Retry(JobRef),
     /// Lets all rows of a job's file leave again.
     ReleaseRows {
         #[serde(flatten)]
@@ -204,6 +206,7 @@ impl Action {
             | Self::Approve { .. }
             | Self::ReleaseTurn(_)
             | Self::Adopt(_)
+            | Self::Retry(_)
             | Self::Resend(_)
             | Self::ReleaseRefusedRows { .. }
             | Self::Replace { .. }

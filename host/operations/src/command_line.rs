@@ -45,7 +45,9 @@ fn known_part(action: &Action) -> String {
             format!("{} --checksum {checksum}", on("approve", job))
         }
         Action::Dismiss(job) | Action::ReleaseTurn(job) | Action::GiveUp { job, .. } => on("give-up", job),
-        Action::ReleaseRows { job, .. } | Action::ReleaseRefusedRows { job, .. } => on("retry", job),
+        Action::Retry(job) | Action::ReleaseRows { job, .. } | Action::ReleaseRefusedRows { job, .. } => {
+            on("retry", job)
+        }
         Action::RunNow { tenant, destination } => format!("partner run {destination} --tenant {tenant}"),
         Action::ListOwedRows { tenant, destination } => format!("row owed {destination} --tenant {tenant}"),
         Action::AnswerQuestion { tenant, destination } => {

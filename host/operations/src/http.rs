@@ -1,5 +1,9 @@
 //! Renders actions and inputs as requests and fields of the HTTP API.
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
 use crate::action::{Action, Input, JobRef};
 use crate::message::{Message, Segment};
 
@@ -33,6 +37,7 @@ pub fn request(action: &Action) -> String {
         Action::AnswerQuestion { tenant, destination } => {
             format!("POST /v1/destinations/{destination}/row-confirmations?tenant={tenant}")
         }
+        Action::Retry(job) => on("POST", job, "/actions/retry"),
         Action::Adopt(job) => on("POST", job, "/adoptions"),
         Action::Resend(job) => on("POST", job, "/resends"),
         Action::ReleaseRows { job, destination } | Action::ReleaseRefusedRows { job, destination } => {
@@ -55,6 +60,49 @@ pub fn request(action: &Action) -> String {
         }
         Action::AcceptLoss => "POST /v1/database/acceptances".to_owned(),
     }
+}
+
+/// The request of a verb. Post it with `dry_run` to get its plan.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct VerbRequest {
+    pub path: String,
+    #[schemars(with = "serde_json::Map<String, Value>")]
+    pub body: Value,
+    /// The fields that the person must add to the body.
+    pub asks_for: Vec<String>,
+}
+
+/// `None` unless the action is a retry, a resend, a settlement, giving up or resuming.
+pub fn verb_request(action: &Action) -> Option<VerbRequest> {
+    let on = |job: &JobRef, verb: &str| format!("/v1/jobs/{}/actions/{verb}?tenant={}", job.id, job.tenant);
+    let (path, body) = match action {
+        Action::Retry(job) | Action::ReleaseRows { job, .. } | Action::ReleaseRefusedRows { job, .. } => {
+            (on(job, "retry"), json!({}))
+        }
+        Action::Replace { job, file_removed, is_unknown: false } => {
+            (on(job, "retry"), json!({ "file_removed": file_removed }))
+        }
+        Action::Replace { job, file_removed, .. } => {
+            (on(job, "resend"), json!({ "file_removed": file_removed, "anyway": true }))
+        }
+        Action::Resend(job) => (on(job, "resend"), json!({})),
+        Action::Reconcile { job, attempt, outcome } => {
+            (on(job, "settle"), json!({ "outcome": outcome, "attempt": attempt }))
+        }
+        Action::Correct { job, attempt, to } => {
+            (on(job, "settle"), json!({ "outcome": to, "attempt": attempt, "anyway": true }))
+        }
+        Action::GiveUp { job, .. } | Action::Dismiss(job) | Action::ReleaseTurn(job) => (on(job, "give-up"), json!({})),
+        Action::AnswerQuestion { tenant, destination }
+        | Action::EnableDestination { tenant, destination }
+        | Action::ResumeDestination { tenant, destination } => {
+            (format!("/v1/destinations/{destination}/actions/resume?tenant={tenant}"), json!({}))
+        }
+        _ => return None,
+    };
+    let answer = matches!(action, Action::AnswerQuestion { .. }).then_some("answer");
+    let fields = action.asks_for().into_iter().filter(|input| *input != Input::Actor).map(field).chain(answer);
+    Some(VerbRequest { path, body, asks_for: fields.map(str::to_owned).collect() })
 }
 
 const fn field(input: Input) -> &'static str {

@@ -40,6 +40,7 @@ pub mod tenants;
 pub mod times;
 pub mod titles;
 mod unserved;
+pub mod verbs;
 mod waiting;
 pub mod words;
 

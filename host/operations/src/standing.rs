@@ -103,6 +103,9 @@ fn add(one: Standing, other: Standing) -> Standing {
         silence: one.silence.zip(other.silence).map(|(first, second)| first.max(second)),
         notices: one.notices + other.notices,
         answer_with_notices: one.answer_with_notices.or(other.answer_with_notices),
+        answer_with_differences: one.answer_with_differences.or(other.answer_with_differences),
+        was_read_differently: one.was_read_differently || other.was_read_differently,
+        has_unplaced_doubts: one.has_unplaced_doubts || other.has_unplaced_doubts,
     }
 }
 
@@ -158,6 +161,11 @@ fn summary_of_answers(standing: &Standing) -> String {
         (Some(AnswerResult::Refused), _) => "refused".to_owned(),
         (Some(AnswerResult::Received), Some(counts)) => format!("{counts} so far"),
         (Some(AnswerResult::Accepted | AnswerResult::PartlyAccepted), Some(counts)) => counts,
+        (Some(_), None)
+            if standing.shows_no_acceptance && standing.counts_disagree && standing.accepted_rows == Some(0) =>
+        {
+            "none accepted".to_owned()
+        }
         (Some(_), None) if standing.shows_no_acceptance => "refused at least in part".to_owned(),
         (Some(result), None) => result_in_words(result).to_owned(),
     }
@@ -201,6 +209,11 @@ pub(crate) fn remarks(standing: &Standing) -> Vec<String> {
     remarks
         .extend(silence.map(|one| silence_in_words(one, if standing.refused_rows == 0 { "it" } else { "the rest" })));
     remarks.extend(standing.answer_with_notices.map(|_| "A notice of theirs needs a person.".to_owned()));
+    remarks.extend(
+        standing
+            .answer_with_differences
+            .map(|_| "A changed reader has read an answer differently, which needs a person.".to_owned()),
+    );
     remarks
 }
 
@@ -238,6 +251,12 @@ fn remarks_on_answers(standing: &Standing) -> Vec<String> {
     if standing.counts_disagree {
         remarks.push("They count more or fewer rows than the file had, or more refusals than they name, so the rows that they do not name stay open.".to_owned());
     }
+    if standing.has_unplaced_doubts && !is_decided(standing) && standing.result != Some(AnswerResult::Refused) {
+        remarks.push(
+            "Something in their answer is unclear or undecided, so the rows that it does not name stay open."
+                .to_owned(),
+        );
+    }
     if standing.is_disputed {
         remarks
             .push("Their answers disagree: they have both refused and accepted the file, or a row in it.".to_owned());
@@ -261,4 +280,11 @@ fn remarks_on_answers(standing: &Standing) -> Vec<String> {
 pub(crate) fn advice_on_notices(standing: &Standing) -> Option<String> {
     let answer = standing.answer_with_notices?;
     Some(format!("Read the notice in the answer {answer}, act on it, and dismiss that answer. Send nothing again."))
+}
+
+pub(crate) fn advice_on_differences(standing: &Standing) -> Option<String> {
+    let answer = standing.answer_with_differences?;
+    Some(format!(
+        "Review what the changed reader has read differently in the answer {answer}, and then dismiss that answer."
+    ))
 }

@@ -10,7 +10,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use waybill_bundle::AnswerTerms;
 use waybill_plugin::{AnswerError, Bundle, CallError, CallMeasurement, Meter};
-use waybill_rules::answers::{AnswerPattern, AnswerResult, Finding, ReaderChoice, Subject, readers_to_try};
+use waybill_rules::answers::returns::EntryKind;
+use waybill_rules::answers::{AnswerPattern, AnswerResult, Finding, ReaderChoice, RecordKind, Subject, readers_to_try};
 use waybill_spool::Spool;
 
 use super::report::{CaseReport, Check};
@@ -137,7 +138,9 @@ impl SampleRunner<'_> {
         if let Read::Findings(found) = &whole
             && !self.deliveries.is_empty()
         {
-            let quoted = found.iter().map(|one| one.delivery.as_deref().or(self.terms.name.quote_in(&name)));
+            // A bank's entry is matched by its row, whatever message it quotes.
+            let quoted = found.iter().map(|one| one.delivery.as_deref().filter(|_| one.kind == RecordKind::Statement));
+            let quoted = quoted.map(|word| word.or(self.terms.name.quote_in(&name)));
             checks.push(Check::good("tie", ties::in_words(&quoted.collect(), self.terms, self.deliveries)));
         }
         Ok(CaseReport {
@@ -181,6 +184,8 @@ impl SampleRunner<'_> {
         for &length in &lengths {
             let what = match self.read(name, bytes.get(..length).unwrap_or_default(), calls).await? {
                 Read::Crashed(why) => Some(why),
+                // Such an answer needs a person, and accepts no unnamed row.
+                Read::Findings(found) if found.iter().any(|one| matches!(one.kind, RecordKind::Unclear { .. })) => None,
                 Read::Findings(found) => {
                     let is_new = |said: &String| known.as_ref().is_some_and(|known| !known.contains(said));
                     let new = found.iter().map(statement).find(is_new);
@@ -205,6 +210,21 @@ impl SampleRunner<'_> {
             }
         }
         Ok(Check::good(NAME, format!("no crash and no new finding in {} shortened copies", lengths.len())))
+    }
+
+    /// False for a record that matters only if the ledger has its row. The general readers show a return without its
+    /// amounts, so that their golden files stay valid.
+    fn shows(&self, finding: &mut Finding) -> bool {
+        match &finding.kind {
+            RecordKind::Entry(entry) if self.terms.warning().is_some() => {
+                let is_return = matches!(entry.kind, EntryKind::Returned | EntryKind::Doubtful);
+                if entry.kind == EntryKind::Returned {
+                    finding.kind = RecordKind::Statement;
+                }
+                is_return
+            }
+            kind => *kind != RecordKind::Skipped,
+        }
     }
 
     /// True if these findings accept the rows that they do not name, and lack a refusal of the whole file.
@@ -243,6 +263,7 @@ impl SampleRunner<'_> {
             for one in found.iter_mut().filter(|_| may_learn) {
                 one.is_notice &= self.terms.notices.contains(&one.code.to_uppercase());
             }
+            found.retain_mut(|one| self.shows(one));
             found
         };
         let (read, found) = tokio::join!(
@@ -287,6 +308,11 @@ impl Read {
 
 /// A finding without its reason.
 fn statement(finding: &Finding) -> String {
+    let entry = match &finding.kind {
+        RecordKind::Unclear { at } => return format!("the record at byte {at} needs a person"),
+        RecordKind::Entry(entry) => Some(entry),
+        RecordKind::Statement | RecordKind::Skipped => None,
+    };
     let subject = match &finding.subject {
         Subject::File => "file".to_owned(),
         Subject::Row(key) => {
@@ -304,5 +330,12 @@ fn statement(finding: &Finding) -> String {
     }
     let notice = if finding.is_notice { " with a notice" } else { "" };
     let code = if finding.code.is_empty() { String::new() } else { format!(" ({})", finding.code) };
-    format!("{subject}{of} is {}{notice}{code}", finding.result.code().replace('_', " "))
+    let says = match entry.map(|entry| entry.kind) {
+        None | Some(EntryKind::Returned) => format!("is {}{notice}", finding.result.code().replace('_', " ")),
+        Some(EntryKind::Doubtful) => "needs a person".to_owned(),
+        Some(EntryKind::Possible) => "needs a person if we sent it".to_owned(),
+        Some(EntryKind::Other) => "is no return of ours".to_owned(),
+    };
+    let amount = entry.and_then(|entry| entry.original_amount.as_ref().or(entry.amount.as_ref()));
+    format!("{subject}{of}{} {says}{code}", amount.map(|amount| format!(" for {amount}")).unwrap_or_default())
 }

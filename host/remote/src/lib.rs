@@ -20,6 +20,7 @@ mod check;
 mod directory;
 mod error;
 pub mod ftps;
+mod further_pages;
 pub mod gate;
 mod https;
 mod journal;

@@ -4,12 +4,14 @@
 //! them all, because the missing part may have the refusals.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use waybill_rules::api::{ApiTerms, PartnerRoute, ReplyFields, header_of};
 
 use crate::error::RemoteError;
+use crate::further_pages::{PagesSoFar, next_link};
 use crate::session::Session;
 use crate::transport::api::{ApiReply, ApiRequest, Call, MAX_PARSED_BYTES, Reach, escaped};
 use crate::transport::asked_wait::LONGEST_WAIT_IN_ATTEMPT;
@@ -20,6 +22,8 @@ use crate::transport::reply_fields::FieldReader;
 const MAX_PAGE_BYTES: usize = 64 << 20;
 const MOST_PAGES: usize = 10_000;
 const MOST_ASKED_WAITS: usize = 3;
+/// The pauses in seconds after a 429 that names no time. Together they outlast a limit per minute.
+const THROTTLING_PAUSES: [u64; 6] = [1, 2, 4, 8, 16, 32];
 
 /// Why there is no whole result.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -161,13 +165,10 @@ impl<'a> ResultPages<'a> {
             }
             None => true,
         };
-        // Without a total, a missing or misspelt `next_page` would make the first page look like the last.
+        // A missing or misspelt `next_page` would make the first page look like the last.
+        let so_far = PagesSoFar { pages: self.seen.len() as u64, has_all_entries: is_empty || self.total.is_some() };
         if self.has_ended
-            && self.total.is_none()
-            && !is_empty
-            && reply.body.len() <= MAX_PARSED_BYTES
-            && let Ok(page) = serde_json::from_slice::<Value>(&reply.body)
-            && let Some(place) = sign_of_more(&page)
+            && let Some(place) = so_far.sign_of_more(&reply.headers, &reply.body)
         {
             return Err(format!("announces another page at {place:?}, so set or correct `next_page`"));
         }
@@ -187,10 +188,14 @@ fn compose(route: &PartnerRoute, values: &ReplyFields) -> Result<Call, NoResult>
         .map_err(|error| NoResult::Unusable(error.to_string()))?;
     let mut places = [&route.field, &route.next_page, &route.items].into_iter().flatten().chain(route.keep.values());
     let is_parsed = places.any(|place| header_of(place).is_none());
-    Ok(Call { most_reply_bytes: if is_parsed { MAX_PARSED_BYTES } else { MAX_PAGE_BYTES }, ..call })
+    Ok(Call {
+        most_reply_bytes: if is_parsed { MAX_PARSED_BYTES } else { MAX_PAGE_BYTES },
+        outlasts_throttling: true,
+        ..call
+    })
 }
 
-/// It waits where the server asks for that, because a result that began anew each time might never reach its last page.
+/// It waits where the server throttles us, because a result that began anew each time might never reach its last page.
 async fn ask(
     session: &Session,
     route: &PartnerRoute,
@@ -198,6 +203,7 @@ async fn ask(
 ) -> Result<ApiReply, NoResult> {
     let interrupted = |why: String| NoResult::Interrupted(format!("{}: {why}", route.request));
     let (wait, mut waits) = (session.transport.asked_wait(), 0);
+    let mut pauses = THROTTLING_PAUSES.into_iter();
     loop {
         if let Some(wait) = wait {
             wait.obey(LONGEST_WAIT_IN_ATTEMPT).await.map_err(interrupted)?;
@@ -210,6 +216,11 @@ async fn ask(
         })?;
         if !reply.is_accepted && waits < MOST_ASKED_WAITS && wait.is_some_and(|wait| wait.left().is_some()) {
             waits += 1;
+        } else if reply.status == 429
+            && !route.waiting.contains(&429)
+            && let Some(seconds) = pauses.next()
+        {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
         } else if reply.is_cut && reply.body.len() >= most {
             return Err(unusable(route, &format!("is longer than {} MiB, so it needs smaller pages", most >> 20)));
         } else if reply.is_cut {
@@ -241,50 +252,4 @@ fn require_ready(route: &PartnerRoute, reply: &ApiReply, fields: &FieldReader<'_
 
 fn unusable(route: &PartnerRoute, what: &str) -> NoResult {
     NoResult::Unusable(format!("the reply to {} {what}", route.request))
-}
-
-/// The address of the relation `next` in a `Link` header (RFC 8288).
-fn next_link(header: &str) -> Option<String> {
-    let is_next = |parameter: &str| {
-        parameter.split_once('=').is_some_and(|(name, value)| {
-            name.trim().eq_ignore_ascii_case("rel")
-                && value.split(['"', ' ', ',']).any(|word| word.eq_ignore_ascii_case("next"))
-        })
-    };
-    let mut links = header.split('<').filter_map(|link| link.split_once('>'));
-    links.find(|(_, parameters)| parameters.split(';').any(is_next)).map(|(address, _)| address.to_owned())
-}
-
-/// The place of a field, outside any list, by which APIs usually say that another page follows.
-fn sign_of_more(page: &Value) -> Option<String> {
-    const NAMES: &str = "next nextpage nextcursor nexttoken nextpagetoken nexturl nextlink odatanextlink nextrecordsurl \
-                         hasmore hasnext hasnextpage moreresult";
-    page.as_object()?.iter().find_map(|(name, value)| {
-        let letters = name.replace(|mark: char| !mark.is_ascii_alphabetic(), "").to_lowercase();
-        let is_set = value.as_bool() == Some(true)
-            || value.as_str().is_some_and(|text| !text.is_empty())
-            || value.as_u64() > Some(0);
-        if is_set && NAMES.split(' ').any(|known| known == letters) {
-            return Some(name.clone());
-        }
-        sign_of_more(value).map(|inner| format!("{name}.{inner}"))
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_page_that_announces_another_is_not_the_last() {
-        for (page, expected) in [
-            (json!({ "meta": { "nextCursor": "c2" } }), Some("meta.nextCursor")),
-            (json!({ "has_more": true }), Some("has_more")),
-            (json!({ "has_more": false, "next": null, "next_steps": "none", "errors": [{ "next": "x" }] }), None),
-        ] {
-            assert_eq!(sign_of_more(&page).as_deref(), expected);
-        }
-    }
 }

@@ -7,6 +7,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use waybill_rules::rows::DELIVERED_UNTIL;
 use waybill_rules::schedule::PERIOD;
+use waybill_rules::zone::Zone;
 use waybill_store::rows::AskedQuery;
 
 /// Only the parameters that the query uses count. A job for one country says nothing about the rows of another.
@@ -29,4 +30,14 @@ pub(crate) fn asked(parameters: &[String], scope: &Value) -> AskedQuery {
         period_end,
         since: time(DELIVERED_UNTIL),
     }
+}
+
+/// The watermark as a parameter, if a query with these parameters is going to reach further back.
+pub(crate) fn passed_watermark(
+    parameters: &[String],
+    since: OffsetDateTime,
+    watermark: OffsetDateTime,
+) -> Option<String> {
+    (since < watermark && parameters.iter().any(|name| name == DELIVERED_UNTIL))
+        .then(|| Zone::default().rfc_3339(watermark))
 }

@@ -28,6 +28,25 @@ use crate::skip::SkipError;
 use crate::taken::{RowsError, open, wait_after};
 
 const MOST_SCOPES: usize = 100;
+const MOST_CHANGED_AMOUNTS: usize = 1000;
+
+/// A row that was sent with another amount or currency than the source has now.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct ChangedAmount {
+    pub key: Vec<String>,
+    pub sent: String,
+    pub sent_currency: String,
+    /// Null if the source has no number.
+    pub now: Option<String>,
+    pub currency: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ChangedAmounts {
+    pub count: u64,
+    /// The first 1,000.
+    pub rows: Vec<ChangedAmount>,
+}
 
 /// The balance of one query with one set of parameters.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
@@ -37,6 +56,8 @@ pub struct BalancedQuery {
     /// The value that `:delivered_until` was moved back to. Null if the query does not use it.
     pub horizon: Option<Timestamp>,
     pub tallies: Vec<RowTally>,
+    #[serde(default)]
+    pub changed_amounts: ChangedAmounts,
     /// Sentences about what the balance cannot tell.
     pub not_checked: Vec<String>,
     /// `None` if the query was not run.
@@ -135,6 +156,7 @@ impl Balance<'_> {
             batch,
             is_ordinary,
             tallies: Mutex::default(),
+            changed: Mutex::default(),
             origin: OnceLock::new(),
         });
         let query = FilteredQuery {
@@ -154,6 +176,7 @@ impl Balance<'_> {
         let mut rows = opened?;
         while !rows.next_batch().await?.cells.is_empty() {}
         balanced.tallies = balance::add_up(self.pool, &counter.tallies.lock().await).await?;
+        balanced.changed_amounts = std::mem::take(&mut *counter.changed.lock().await);
         if filter.progress(name).is_cut_short() {
             balanced.not_checked.push("Its LIMIT cut the result short. Use max_rows in its place.".to_owned());
         }
@@ -167,13 +190,14 @@ struct Counter {
     batch: i64,
     is_ordinary: bool,
     tallies: Mutex<Vec<RowTally>>,
+    changed: Mutex<ChangedAmounts>,
     origin: OnceLock<(Origin, Opening)>,
 }
 
 impl Counter {
     async fn count(&self, offer: &RowOffer) -> Result<(), StoreError> {
         let amounts = offer.amounts();
-        let chunk = balance::compare(
+        let mut chunk = balance::compare(
             &self.pool,
             self.batch,
             self.is_ordinary,
@@ -184,6 +208,24 @@ impl Counter {
         )
         .await?;
         self.tallies.lock().await.extend(chunk.tallies);
+        if !chunk.changed_amounts.is_empty() {
+            let mut changed = self.changed.lock().await;
+            changed.count += chunk.changed_amounts.len() as u64;
+            for ((words, (now, currency)), place) in
+                offer.words().zip(amounts.values.iter().zip(&amounts.currencies)).zip(1..)
+            {
+                let Some((sent, sent_currency)) = chunk.changed_amounts.remove(&place) else { continue };
+                let key = words.iter().map(|word| word.replace('\0', " ")).collect();
+                changed.rows.push(ChangedAmount {
+                    key,
+                    sent,
+                    sent_currency,
+                    now: now.map(str::to_owned),
+                    currency: (*currency).to_owned(),
+                });
+            }
+            changed.rows.truncate(MOST_CHANGED_AMOUNTS);
+        }
         if chunk.found_places.is_empty() {
             return Ok(());
         }
@@ -193,7 +235,7 @@ impl Counter {
                 names.insert(*key, words);
             }
         }
-        balance::name_debts(&self.pool, self.batch, &names).await
+        balance::name_rows(&self.pool, self.batch, &names).await
     }
 }
 

@@ -20,7 +20,7 @@ pub fn source_notes(seen: &SeenSources, filter: Option<&RowFilter>) -> BTreeMap<
         for doubt in &origin.doubts {
             note("source_in_doubt", doubt);
         }
-        let lag = origin.now - origin.complete_until();
+        let lag = if origin.stalled.is_some() { Duration::MAX } else { origin.now - origin.complete_until() };
         if let Some(words) = lag_in_words(origin).filter(|_| seen.lacks_period || lag > ORDINARY_LAG) {
             note(if lag > LONGEST_LAG { "source_behind" } else { "source_in_doubt" }, &words);
         }
@@ -33,11 +33,12 @@ pub fn source_notes(seen: &SeenSources, filter: Option<&RowFilter>) -> BTreeMap<
 
 /// `None` unless the source is known to lag.
 pub fn lag_in_words(origin: &Origin) -> Option<String> {
-    origin.replayed_until.map(|until| {
+    let lag = origin.replayed_until.map(|until| {
         if until == OffsetDateTime::UNIX_EPOCH {
-            "It reads a replica that is stopped or not connected, and lacks newer rows.".to_owned()
+            "It reads a replica that is stopped, not connected or still receiving, and lacks newer rows.".to_owned()
         } else {
             format!("It reads a replica that has the changes only up to {}.", Timestamp(until))
         }
-    })
+    });
+    origin.stalled.clone().or(lag)
 }

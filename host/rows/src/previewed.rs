@@ -1,6 +1,6 @@
 //! The rows that a build would take now. A preview asks the record, and writes nothing to it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -15,7 +15,7 @@ use waybill_store::rows::preview;
 use waybill_store::{Pool, StoreError};
 use waybill_telemetry::log::error_chain;
 
-use crate::asked::asked;
+use crate::asked::{asked, passed_watermark};
 
 #[derive(Default)]
 pub struct PreviewedRows {
@@ -45,7 +45,8 @@ impl PreviewedRows {
                     query.secret = RowSecret::new(&record.secret.0.0);
                     query.delivered_until = Zone::default().rfc_3339(record.delivered_until);
                     if rule.withholds() {
-                        query.taker = Arc::new(DueRows { pool: pool.clone(), record: record.id });
+                        let watermark = passed_watermark(parameters, record.delivered_until, record.watermark);
+                        query.taker = Arc::new(DueRows { pool: pool.clone(), record: record.id, watermark });
                     }
                 }
             }
@@ -79,14 +80,28 @@ impl RowTaker for EveryRow {
 struct DueRows {
     pool: Pool,
     record: i32,
+    watermark: Option<String>,
+}
+
+impl DueRows {
+    async fn among(&self, offer: &RowOffer) -> Result<Vec<u32>, StoreError> {
+        let mut due = preview::due(&self.pool, self.record, &offer.keys, &offer.digests).await?;
+        if let old @ [_, ..] = offer.old.0.as_slice() {
+            let owed: HashSet<_> = preview::owed(&self.pool, old).await?.into_iter().collect();
+            let waiting: HashSet<_> = old.iter().filter(|key| !owed.contains(key)).collect();
+            due.retain(|place| offer.keys.get(*place as usize).is_some_and(|key| !waiting.contains(key)));
+        }
+        Ok(due.into_iter().map(|place| offer.first + place).collect())
+    }
 }
 
 impl RowTaker for DueRows {
+    fn watermark(&self) -> Option<&str> {
+        self.watermark.as_deref()
+    }
+
     fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>> {
-        Box::pin(async {
-            let due = preview::due(&self.pool, self.record, &offer.keys, &offer.digests).await;
-            Ok(due.map_err(|error| error_chain(&error))?.into_iter().map(|place| offer.first + place).collect())
-        })
+        Box::pin(async { self.among(offer).await.map_err(|error| error_chain(&error)) })
     }
 }
 
@@ -97,6 +112,10 @@ struct FirstRows {
 }
 
 impl RowTaker for FirstRows {
+    fn watermark(&self) -> Option<&str> {
+        self.taker.watermark()
+    }
+
     fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>> {
         Box::pin(async {
             let mut taken = self.taker.take(offer).await?;

@@ -1,6 +1,6 @@
 //! A person's skip: the rows that a query returns now are recorded as sent, and no file is built.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,20 +41,35 @@ impl From<StoreError> for SkipError {
     }
 }
 
+/// The digest of each key that a person has named, with the digest of its [`loose_spelling`].
+pub type NamedKeys = HashMap<Uuid, Uuid>;
+
+/// A digest that is equal for keys which a spreadsheet may turn into each other, such as `0998`, `998` and `998.0`.
+pub fn loose_spelling<'a>(secret: &RowSecret, key: impl IntoIterator<Item = &'a str>) -> Uuid {
+    let loose = |value: &str| {
+        let value = value.trim();
+        let value = if value.contains('.') { value.trim_end_matches('0').trim_end_matches('.') } else { value };
+        let parts = value.trim_start_matches(['+', '\'']).split_inclusive(|one: char| !one.is_ascii_digit());
+        parts.map(|part| part.trim_start_matches('0').to_lowercase()).collect::<String>()
+    };
+    let values: Vec<_> = key.into_iter().map(loose).collect();
+    secret.key(values.iter().map(String::as_str))
+}
+
 pub struct Skip<'a> {
     pub destination: &'a Destination,
     pub record: &'a Record,
     pub scope: &'a BTreeMap<String, String>,
-    /// The digests of the keys that the person has named. Without them, all rows are recorded.
-    pub only: Option<HashSet<Uuid>>,
+    /// Without named keys, all rows are recorded.
+    pub only: Option<NamedKeys>,
     /// Who decides, and why. A dry run has none, and writes nothing.
     pub decision: Option<(String, String)>,
     pub within: Duration,
-    /// The named keys are recorded even if none of them is known.
+    /// The person states that the unknown keys are right.
     pub anyway: bool,
 }
 
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct SkipCounts {
     /// The rows that the query has returned, or the keys that were named.
     pub offered: u32,
@@ -64,6 +79,10 @@ pub struct SkipCounts {
     pub unsettled: u64,
     /// The named keys that the query did not return.
     pub not_returned: u64,
+    /// Those of them that the ledger does not have either.
+    pub unknown: Vec<Uuid>,
+    /// Those of them that resemble the key of a row which has not been sent.
+    pub misspelt: Vec<Uuid>,
 }
 
 impl Skip<'_> {
@@ -122,6 +141,9 @@ impl Skip<'_> {
             batch,
             judges: batch.is_none() || decisions::has_unsettled_files(pool, *record).await?,
             unseen: self.only.clone().map(Mutex::new),
+            secret: RowSecret::new(&secret.0),
+            spellings: self.only.iter().flat_map(HashMap::values).copied().collect(),
+            unsent_spellings: Mutex::default(),
             counts: Mutex::default(),
         });
         let query = FilteredQuery {
@@ -135,20 +157,26 @@ impl Skip<'_> {
         let mut rows = filtered.open_query(name, &parameters).await?;
         while !rows.next_batch().await?.cells.is_empty() {}
 
-        let mut not_returned = Vec::new();
+        let (mut not_returned, mut unknown, mut misspelt) = (Vec::new(), Vec::new(), Vec::new());
         if let Some(unseen) = &recorder.unseen {
-            not_returned.extend(unseen.lock().await.drain());
+            let (unseen, unsent) = (unseen.lock().await, recorder.unsent_spellings.lock().await);
+            not_returned.extend(unseen.keys());
+            misspelt
+                .extend(unseen.iter().filter(|(_, loose)| !self.anyway && unsent.contains(loose)).map(|(key, _)| *key));
         }
-        if !self.anyway && self.only.as_ref().is_some_and(|named| named.len() == not_returned.len()) {
-            let sample = not_returned.get(..CHUNK_KEYS).unwrap_or(&not_returned);
-            if !decisions::knows_any(pool, sample).await? {
-                return Err(SkipError::NoMatch);
-            }
+        for keys in not_returned.chunks(CHUNK_KEYS) {
+            unknown.extend(decisions::unknown(pool, keys).await?);
+        }
+        if !self.anyway && self.only.as_ref().is_some_and(|named| named.len() == unknown.len()) {
+            return Err(SkipError::NoMatch);
+        }
+        if batch.is_some() && !misspelt.is_empty() {
+            decisions::doubt(pool, *record).await?;
         }
         for keys in not_returned.chunks(CHUNK_KEYS) {
             recorder.record(keys, &[]).await?;
         }
-        let counts = *recorder.counts.lock().await;
+        let counts = recorder.counts.lock().await.clone();
         let is_whole =
             self.only.is_none() && !filter.progress(name).has_own_start && !filter.progress(name).is_cut_short();
         if let Some(batch) = batch
@@ -156,7 +184,7 @@ impl Skip<'_> {
         {
             return Err(RowsError::Lost.into());
         }
-        Ok(SkipCounts { not_returned: not_returned.len() as u64, ..counts })
+        Ok(SkipCounts { not_returned: not_returned.len() as u64, unknown, misspelt, ..counts })
     }
 }
 
@@ -168,11 +196,35 @@ struct Recorder {
     /// Asking how rows stand takes time, so a skip does it only if some may be in files that are not settled.
     judges: bool,
     /// The named keys that the query has not returned yet.
-    unseen: Option<Mutex<HashSet<Uuid>>>,
+    unseen: Option<Mutex<NamedKeys>>,
+    secret: RowSecret,
+    /// The loose spellings of the named keys.
+    spellings: HashSet<Uuid>,
+    /// Those of them that also fit a row which is neither named nor sent.
+    unsent_spellings: Mutex<HashSet<Uuid>>,
     counts: Mutex<SkipCounts>,
 }
 
 impl Recorder {
+    async fn record_named(&self, offer: &RowOffer, unseen: &mut NamedKeys) -> Result<(), RowsError> {
+        let (mut named, mut similar) = (Vec::new(), Vec::new());
+        for (row, words) in offer.keys.iter().copied().zip(offer.digests.iter().copied()).zip(offer.words()) {
+            if unseen.remove(&row.0).is_some() {
+                named.push(row);
+            } else if let Some(loose) = self.spellings.get(&loose_spelling(&self.secret, words)) {
+                similar.push((row, *loose));
+            }
+        }
+        if !similar.is_empty() {
+            let ((keys, digests), spellings): ((Vec<_>, Vec<_>), Vec<_>) = similar.into_iter().unzip();
+            let unsent = decisions::unsent(&self.pool, self.record, &keys, &digests).await?;
+            let mut found = self.unsent_spellings.lock().await;
+            found.extend(spellings.into_iter().zip(unsent).filter_map(|(loose, is_unsent)| is_unsent.then_some(loose)));
+        }
+        let (keys, digests): (Vec<_>, Vec<_>) = named.into_iter().unzip();
+        if keys.is_empty() { Ok(()) } else { self.record(&keys, &digests).await }
+    }
+
     /// Without `digests`, the rows' values are not known.
     async fn record(&self, keys: &[Uuid], digests: &[i64]) -> Result<(), RowsError> {
         let mut counts = self.counts.lock().await;
@@ -204,10 +256,7 @@ impl RowTaker for Recorder {
     fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>> {
         Box::pin(async move {
             let recorded = if let Some(unseen) = &self.unseen {
-                let mut unseen = unseen.lock().await;
-                let rows = offer.keys.iter().copied().zip(offer.digests.iter().copied());
-                let (keys, digests): (Vec<_>, Vec<_>) = rows.filter(|(key, _)| unseen.remove(key)).unzip();
-                if keys.is_empty() { Ok(()) } else { self.record(&keys, &digests).await }
+                self.record_named(offer, &mut *unseen.lock().await).await
             } else {
                 self.record(&offer.keys, &offer.digests).await
             };

@@ -11,11 +11,11 @@ use waybill_rules::zone::Zone;
 use waybill_source::{Origin, RowSecret};
 use waybill_spool::Spool;
 use waybill_store::rows::labels::{NewLabels, note_labels};
-use waybill_store::rows::{self, Beginning, BegunQuery, NewBatches, Opening, Taker};
+use waybill_store::rows::{self, Beginning, BegunQuery, NewBatches, Opening, Taker, balance};
 use waybill_store::{Pool, StoreError};
 use waybill_telemetry::log::error_chain;
 
-use crate::asked::asked;
+use crate::asked::{asked, passed_watermark};
 
 /// One statement records about this many labels.
 const CHUNK_LABELS: usize = 16_384;
@@ -67,8 +67,8 @@ impl TakenRows {
         taker: &Taker,
         spool: &Spool,
     ) -> Result<Self, RowsError> {
-        let (rules, queries) = (&destination.version().rows.queries, &destination.version().query_parameters);
-        let keyed = queries.iter().filter(|(name, _)| rules.contains_key(*name));
+        let (rules, used) = (&destination.version().rows.queries, &destination.version().query_parameters);
+        let keyed = used.iter().filter(|(name, _)| rules.contains_key(*name));
         let asked = keyed.map(|(name, parameters)| (name.clone(), asked(parameters, scope))).collect();
         let new = NewBatches { destination: destination.id, rules, asked, taker };
         let batches = loop {
@@ -92,6 +92,9 @@ impl TakenRows {
                     pool: pool.clone(),
                     id: begun.batch,
                     bad_rows: begun.bad_rows,
+                    watermark: begun
+                        .watermark
+                        .and_then(|at| passed_watermark(used.get(name)?, begun.delivered_until, at)),
                     refusal: Arc::clone(&refusal),
                 }),
             };
@@ -204,11 +207,30 @@ struct StoredBatch {
     pool: Pool,
     id: i64,
     bad_rows: u64,
+    watermark: Option<String>,
     refusal: Arc<OnceLock<Opening>>,
 }
 
 impl StoredBatch {
+    /// Beyond the usual lookback, a build takes only rows that are owed. The others wait for a person, under their keys.
+    async fn report_old_rows(&self, offer: &RowOffer) -> Result<(), StoreError> {
+        let (keys, digests) = &offer.old;
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let reported: HashSet<_> =
+            balance::report_old_rows(&self.pool, self.id, keys, digests).await?.into_iter().collect();
+        if reported.is_empty() {
+            return Ok(());
+        }
+        let names: BTreeMap<_, _> = (offer.keys.iter().copied().zip(offer.words()))
+            .filter(|(key, words)| reported.contains(key) && !words.concat().contains('\0'))
+            .collect();
+        balance::name_rows(&self.pool, self.id, &names).await
+    }
+
     async fn store(&self, offer: &RowOffer) -> Result<Vec<u32>, RowsError> {
+        self.report_old_rows(offer).await?;
         let taken =
             rows::take(&self.pool, self.id, offer.first, &offer.keys, &offer.digests).await?.ok_or(RowsError::Lost)?;
         let mut amounts = offer.amounts();
@@ -236,6 +258,10 @@ impl RowTaker for StoredBatch {
 
     fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>> {
         Box::pin(async move { self.store(offer).await.map_err(|error| error_chain(&error)) })
+    }
+
+    fn watermark(&self) -> Option<&str> {
+        self.watermark.as_deref()
     }
 
     fn known_bad_rows(&self) -> u64 {

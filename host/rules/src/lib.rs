@@ -24,4 +24,5 @@ pub mod schedule;
 pub mod schedule_warnings;
 pub mod shown;
 pub mod text;
+pub mod verbs;
 pub mod zone;

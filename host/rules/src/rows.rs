@@ -140,25 +140,25 @@ impl RowsWait {
     pub const fn sentence(self) -> &'static str {
         match self {
             Self::Restored => {
-                "The database was restored, so the record of rows may lack some that have left. Unless `waybill database recover` and the partner's answers settle that, jobs wait until a person has added them with `waybill row skip --keys`, and has run `waybill partner resume --rows-complete`."
+                "The database was restored, so the ledger may lack rows that were sent. Unless `waybill database recover` and the partner's answers settle that, jobs wait until a person has added them with `waybill row skip --keys`, and has run `waybill partner resume NAME --rows-complete`."
             }
             Self::EarlierFiles => {
-                "The destination has sent files before it had this row_key, and their rows would leave again. Jobs wait until a person has recorded them with `waybill row skip --keys`, and has run `waybill partner resume --rows-complete`."
+                "The ledger may lack rows that were sent or written off, because its row_key is new or a skip had misspelt keys. Those rows would be sent. Jobs wait until a person has recorded them with `waybill row skip --keys`, and has run `waybill partner resume NAME --rows-complete`."
             }
             Self::OtherReceiver => {
-                "The destination has a new address. Is this the same receiver? If yes, rows that have left stay withheld. If no, every row that the query returns goes to the new receiver, also those that were written off or held. Jobs wait for `waybill partner resume --answer yes|no`."
+                "The destination has a new address. Is this the same receiver? Answer yes to send only new rows there, also for a new bank or provider that takes over. If no, every row that the query returns is sent to it, also those that were already sent, written off or put on hold. Jobs wait for `waybill partner resume NAME --answer yes|no`."
             }
             Self::OtherSource => {
-                "A query reads another database. Does it have the same rows under the same keys? If yes, rows that have left stay withheld. If no, every row that the query returns leaves. Jobs wait for `waybill partner resume --answer yes|no`."
+                "A query reads another database, or has a new name and new SQL. Does it have the same rows under the same keys? If yes, no row is sent again. If no, every row that the query returns is sent. Jobs wait for `waybill partner resume NAME --answer yes|no`."
             }
             Self::OtherKeyType => {
-                "A column of the row_key has another type. Is every key spelt exactly as before, with the same blanks and zeros? If yes, the record goes on. If no, a new record begins, to which you add the rows that have left. Jobs wait for `waybill partner resume --answer yes|no`."
+                "A column of the row_key has another type. Is every key spelt exactly as before, with the same blanks and zeros? If yes, the record goes on. If no, a new record begins, to which you add the rows that have left. Jobs wait for `waybill partner resume NAME --answer yes|no`."
             }
             Self::Takeover => {
-                "Another destination has sent rows under this name or to this folder. Does this one send the same rows to the same receiver, in its place? If yes, it takes over the record of rows. If no, every row that the query returns leaves. Jobs wait for `waybill partner resume --answer yes|no`."
+                "Another destination has sent rows under this name or to this folder. Does this one send the same rows to the same receiver, in its place? If yes, it takes over the ledger. If no, every row that the query returns is sent. Jobs wait for `waybill partner resume NAME --answer yes|no`."
             }
             Self::Purged => {
-                "A job has new parameters, and a purge has forgotten old rows. Has the partner got the old rows that these parameters select? If yes, the query goes on from the last file. If no, it begins in 1970, and forgotten rows leave again. Jobs wait for `waybill partner resume --answer yes|no`."
+                "A job has new parameters, and a purge has forgotten old rows. Has the partner got the old rows that these parameters select? If yes, the query goes on from the last file. If no, it begins in 1970, and forgotten rows are sent again. Jobs wait for `waybill partner resume NAME --answer yes|no`."
             }
         }
     }

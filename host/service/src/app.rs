@@ -81,7 +81,7 @@ impl Host {
         let (registrar, served) = Box::pin(registrar(&mut parts)).await?.unzip();
         Box::pin(parts.heartbeat(
             HostRole::ALL.into_iter().filter(|role| has(*role)).collect(),
-            registrar.clone(),
+            registrar.as_deref().map(Registrar::refusals),
             url.clone(),
         ))
         .await?;

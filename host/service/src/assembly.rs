@@ -35,7 +35,7 @@ use crate::channels::{Channels, DrainParts};
 use crate::check::NOTHING_TO_DO;
 use crate::config::Config;
 use crate::expiries::Expiries;
-use crate::heartbeat::Heartbeat;
+use crate::heartbeat::{Heartbeat, wake_on_change};
 use crate::reload::LastReload;
 use crate::self_check::{FailedRuns, SelfCheck};
 use crate::{database, logins};
@@ -289,7 +289,7 @@ impl Assembly<'_> {
     pub async fn heartbeat(
         &mut self,
         roles: Vec<HostRole>,
-        registrar: Option<Arc<waybill_upkeep::Registrar>>,
+        refusals: Option<watch::Receiver<Vec<String>>>,
         listens_at: Option<String>,
     ) -> anyhow::Result<()> {
         let (config, drains) = (self.config, roles.contains(&HostRole::Upkeep));
@@ -313,7 +313,7 @@ impl Assembly<'_> {
             ..HostReport::default()
         };
         let heartbeat = Heartbeat {
-            registrar,
+            refusals: refusals.clone(),
             pool: self.any_pool()?,
             pools: self.pools.clone(),
             name: self.name.clone(),
@@ -328,7 +328,11 @@ impl Assembly<'_> {
             last: None.into(),
         };
         heartbeat.run_once().await?;
-        self.duties.every("heartbeat", POLL, heartbeat, |duty| Box::pin(duty.run_once()));
+        let wake = self.duties.every("heartbeat", POLL, heartbeat, |duty| Box::pin(duty.run_once()));
+        if let Some(refusals) = refusals {
+            self.duties.add_endless(wake_on_change(refusals, Arc::clone(&wake)));
+        }
+        self.duties.add_endless(wake_on_change(self.last_reload.subscribe(), wake));
         Ok(())
     }
 }

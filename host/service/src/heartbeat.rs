@@ -3,8 +3,9 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -23,7 +24,8 @@ pub(crate) struct Heartbeat {
     pub name: String,
     pub roles: Vec<HostRole>,
     pub registry: Registry,
-    pub registrar: Option<std::sync::Arc<waybill_upkeep::Registrar>>,
+    /// Why bundles are refused. A host that only serves the API loads no bundles.
+    pub refusals: Option<watch::Receiver<Vec<String>>>,
     pub nats: Option<Nats>,
     pub data: PathBuf,
     /// The fields of the report that never change.
@@ -51,12 +53,7 @@ impl Heartbeat {
             Some(nats) => !nats.is_usable().await,
             None => false,
         };
-        let refused = self
-            .registrar
-            .as_deref()
-            .and_then(waybill_upkeep::Registrar::refusals)
-            .or_else(|| Some(last.as_ref()?.refused.clone()))
-            .unwrap_or_default();
+        let refused = self.refusals.as_ref().map(|refusals| refusals.borrow().clone()).unwrap_or_default();
         let reload = self.last_reload.borrow().clone();
         if last.as_ref().is_some_and(|last| {
             last.at.elapsed() < HEARTBEAT
@@ -110,6 +107,13 @@ impl Heartbeat {
             }
         }
         refused.into_iter().collect()
+    }
+}
+
+/// Wakes the heartbeat whenever `facts` change, so that the doctor does not report their earlier state until the next poll.
+pub(crate) async fn wake_on_change<T>(mut facts: watch::Receiver<T>, heartbeat: Arc<Notify>) {
+    while facts.changed().await.is_ok() {
+        heartbeat.notify_one();
     }
 }
 

@@ -80,7 +80,7 @@ fn refused(server: String, refusal: serde_json::Value, other_destination: Option
     match serde_json::from_value(refusal) {
         Ok(Refusal { server, user, secret, mut accepts }) => {
             accepts.extend(other_destination.map(|other| {
-                format!(" (the destination {other} has the same login and was refused; resume that one first)")
+                format!(" (the destination {other} has the same login and was refused; `waybill partner resume` resumes both)")
             }));
             ConnectError::Credential { server, user, secret, accepts }
         }

@@ -13,6 +13,7 @@ mod dialect;
 mod digests;
 mod driver;
 mod file;
+mod logins;
 mod mysql;
 mod notation;
 mod origin;

@@ -11,6 +11,8 @@ pub struct Origin {
     pub now: OffsetDateTime,
     /// For a replica that is known to lag: the time up to which it has the changes of its primary.
     pub replayed_until: Option<OffsetDateTime>,
+    /// If replication has stopped on a server that may no longer need it: sentences with the cause and the remedy.
+    pub stalled: Option<String>,
     /// Sentences about what may lose rows, each with its remedy.
     pub doubts: Vec<String>,
     /// The type of each column, as far as it decides how a value is spelt. These are stored too.
@@ -22,7 +24,15 @@ pub struct Origin {
 impl Origin {
     /// A database that has every change.
     pub fn current(identity: String, now: OffsetDateTime) -> Self {
-        Self { identity, now, replayed_until: None, doubts: Vec::new(), spellings: Vec::new(), limit: None }
+        Self {
+            identity,
+            now,
+            replayed_until: None,
+            stalled: None,
+            doubts: Vec::new(),
+            spellings: Vec::new(),
+            limit: None,
+        }
     }
 
     pub fn complete_until(&self) -> OffsetDateTime {

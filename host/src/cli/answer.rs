@@ -12,7 +12,7 @@ use waybill_api::requests::fields::{Limit, Words};
 use waybill_operations::answers::{AnswerDetails, part_in_words, result_of_part, state_in_words};
 use waybill_operations::words::{bounded, counted};
 use waybill_rules::job::status::Role;
-use waybill_store::answers::read::{AnswerState, FetchedAnswer};
+use waybill_store::answers::read::{AnswerPart, AnswerState, FetchedAnswer, WhyUntied};
 
 use super::add_answer::{self, AddAnswer};
 use super::arguments::{By, Tenant, job_name, words};
@@ -209,10 +209,16 @@ async fn show(
 ) -> anyhow::Result<Ended> {
     let mut shown =
         ShownAnswer { details: backend.ask(&tenant, None, ShowAnswer { answer }).await?, notice_list: None };
-    if shown.details.answer.notices.is_some() {
-        let request =
-            ListNotices { answer: shown.details.answer.answer.to_string(), part: None, limit: Limit(500), cursor };
-        shown.notice_list = Some(NoticeList::read(backend, &tenant, by, request).await?);
+    if shown.details.answer.has_records_to_review() {
+        let request = ListNotices {
+            answer: shown.details.answer.answer.to_string(),
+            part: None,
+            all: true,
+            limit: Limit(500),
+            cursor,
+        };
+        shown.notice_list =
+            Some(NoticeList::read(backend, &tenant, by, request).await?).filter(|list| !list.is_empty());
     }
     output.answer(&shown, || in_words(&shown.details, shown.notice_list.as_ref(), tenant.typed.as_deref()))?;
     Ok(Ended::Done)
@@ -310,15 +316,35 @@ fn in_words(
                  If a setting or a key kept it from being read, fix that, and have it read again.\n  \
                  waybill answer fetch {destination}{tenant} --as YOU"
             )
-        } else if answer.untied_parts == 0 {
-            "\nNext: Act on its notices, for example by correcting your data. Do not send those rows again.".to_owned()
         } else {
-            let part = if answer.untied_parts > 1 { " --part N" } else { "" };
-            format!(
-                "\nNext: Find out which job it is about, and tie it.\n  waybill answer tie {id} --job JOB{part}{rest}"
-            )
+            format!("\nNext: {}", steps_after_reading(answer, parts, &rest).join("\n"))
         });
         lines.push(format!("If nothing more is to be done about it:\n  waybill answer dismiss {id}{rest}"));
     }
     lines.join("\n")
+}
+
+/// One step for each reason why an answer that was read needs a person. `rest` ends each command.
+fn steps_after_reading(answer: &FetchedAnswer, parts: &[AnswerPart], rest: &str) -> Vec<String> {
+    let part = if answer.untied_parts > 1 { " --part N" } else { "" };
+    let can_be_tied = parts
+        .iter()
+        .filter_map(|part| part.why_untied)
+        .any(|why| !matches!(why, WhyUntied::Unclear | WhyUntied::Skipped));
+    let steps = [
+        (answer.differences > 0).then(|| {
+            "Compare the differences with the partner's file. If the reader is wrong, fix it again. Refused rows can be retried once you dismiss this answer.".to_owned()
+        }),
+        can_be_tied.then(|| format!(
+            "Ask the partner which of our jobs it is about, if any. Only then tie it, which is final and makes its refusals count.\n  waybill answer tie {} --job JOB{part}{rest}",
+            answer.answer
+        )),
+        (answer.odd_records > 0).then(|| format!(
+            "If the reader or its settings are wrong, fix them, and the answer is read again. Otherwise ask the partner what the unclear records mean, \
+             and record the rows that they refuse, or that they accept the rest.\n  \
+             waybill answer add --job JOB --refused KEY{rest}\n  waybill answer add --job JOB --result accepted{rest}"
+        )),
+        answer.notices.as_ref().map(|_| "Act on its notices, for example by correcting your data. A notice is no reason to send a row again.".to_owned()),
+    ];
+    steps.into_iter().flatten().collect()
 }

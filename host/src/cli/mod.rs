@@ -36,6 +36,7 @@ mod serve;
 mod standing_order;
 mod tenant;
 mod token;
+mod verbs;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

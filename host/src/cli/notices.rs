@@ -31,21 +31,26 @@ impl NoticeList {
         })
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.page.as_ref().is_some_and(|page| page.items.is_empty())
+    }
+
     pub fn in_words(&self) -> String {
+        let what = if self.part.is_some() { "notices" } else { "records to review" };
         let Some(Page { items, next, .. }) = &self.page else {
-            return format!("The notices are not shown, because {}.", self.not_shown.as_deref().unwrap_or_default());
+            return format!("The {what} are not shown, because {}.", self.not_shown.as_deref().unwrap_or_default());
         };
         let lines = items.iter().map(|notice| {
             let (subject, says) = notice_in_words(notice);
             let of = notice.delivery_key.as_ref().filter(|_| self.part.is_none()).map(|key| format!(" of {key}"));
-            let reason = notice.reason.as_ref().map(|reason| format!(": {}", bounded(reason, 400)));
+            let reason = notice.reason.as_ref().map(|reason| format!(": {}", bounded(reason, 600)));
             format!("  {}{}  {says}{}", bounded(&subject, 400), of.unwrap_or_default(), reason.unwrap_or_default())
         });
         let more = next.as_ref().map(|next| match self.part {
-            None => format!("There are more notices. Add --cursor {next}"),
+            None => format!("There are more. Add --cursor {next}"),
             Some(_) => format!("There are more notices. `waybill answer show {}` lists them.", self.answer),
         });
-        lines.chain(more).fold("Notices:".to_owned(), |lines, line| lines + "\n" + &line)
+        lines.chain(more).fold(format!("The {what}:"), |lines, line| lines + "\n" + &line)
     }
 }
 

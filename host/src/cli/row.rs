@@ -68,7 +68,7 @@ waybill row skip acme --keys received.csv --reason 'the partner has listed them'
         /// State that every row which the query returns has left. While jobs wait for the record, this or --keys is needed.
         #[arg(long, conflicts_with = "key_file")]
         all: bool,
-        /// Record the named keys although neither the query nor the record has any of them.
+        /// State that the named keys are right, although all are unknown or some resemble the keys of unsent rows.
         #[arg(long, requires = "key_file")]
         anyway: bool,
     },
@@ -191,7 +191,18 @@ impl RowCommand {
                     (named, _) => named.unwrap_or_default(),
                 };
                 let reason = why(reason);
-                let request = ReleaseRows { destination, query, keys, key_file, job, refused, anyway, reason, dry_run };
+                let request = ReleaseRows {
+                    destination,
+                    query,
+                    keys,
+                    key_file,
+                    job,
+                    refused,
+                    only_own_file: false,
+                    anyway,
+                    reason,
+                    dry_run,
+                };
                 output.done(&session.call(request).await?, "")
             }
             Self::Confirm { destination, answer, anyway, reason, tenant, by } => {

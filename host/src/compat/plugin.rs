@@ -86,7 +86,10 @@ fn released(examined: ExaminedBundle) -> Examined {
         let version = version.map(|version| match version {
             InterfaceVersion::V0_1_0 => ContractVersion::V0_1_0,
             InterfaceVersion::V0_2_0 => ContractVersion::V0_2_0,
-            InterfaceVersion::V0_3_0 | InterfaceVersion::V0_4_0 | InterfaceVersion::V0_5_0 => ContractVersion::V0_3_0,
+            InterfaceVersion::V0_3_0
+            | InterfaceVersion::V0_4_0
+            | InterfaceVersion::V0_5_0
+            | InterfaceVersion::V0_6_0 => ContractVersion::V0_3_0,
         });
         ExaminedComponent { world, file, bytes, sha256, version, imports }
     });

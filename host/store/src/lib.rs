@@ -1,7 +1,7 @@
 //! All SQL of the host. A file holds one transition: its public function, its statement, and what a refusal means.
 //!
 //! Other crates call these functions and never see a connection or sqlx. `waybill_rules::job` defines the states and
-//! edges, which the schema (`schema.sql`) repeats as constraints and triggers.
+//! edges, which the database repeats as constraints (`schema.sql`) and triggers (`sql/`).
 //!
 //! - Every write repeats in its own WHERE what its caller checked, and returns what became of it ([`Write`]). The
 //!   snapshot in a refusal comes from a second statement, so it explains the refusal but proves nothing.
@@ -39,9 +39,11 @@ pub mod retention;
 pub mod rows;
 pub mod scheduled_jobs;
 pub mod schedules;
+pub mod shared_waits;
 pub mod statements;
 pub mod statistics;
 pub mod uploads;
+pub mod verbs;
 mod wakeups;
 
 pub use access::{audit, idempotency, tokens, worker_requests};
@@ -72,7 +74,7 @@ pub use database::timestamp::Timestamp;
 pub use database::write::Write;
 pub use destinations::acknowledgment_period::acknowledgment_period;
 pub use destinations::agreement_in_force::{
-    AgreementInForce, NamingTerms, agreement_in_force, naming_terms, registered_terms,
+    AgreementInForce, NamingTerms, RegisteredTerms, agreement_in_force, naming_terms, registered_terms,
 };
 pub use destinations::clear_pause::clear_pause;
 pub use destinations::destination_state::{

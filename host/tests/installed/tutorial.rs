@@ -1,12 +1,12 @@
 //! Runs the commands of the tutorial and of the walkthrough, each in one shell, and compares what they print with what the page shows.
 
 use std::fs::{self, File, Permissions};
-use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use waybill_tests::repository;
+use waybill_tests::services::free_port;
 
 /// Printed after each block of commands, to tell their outputs apart.
 const END_OF_STEP: &str = "-- end of step --";
@@ -54,7 +54,7 @@ fn run(page: &str, address: &str) -> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     // Under root, the private PostgreSQL runs as another account, which must be able to enter the folder.
     fs::set_permissions(home.path(), Permissions::from_mode(0o755))?;
-    let free = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+    let free = format!("127.0.0.1:{}", free_port()?);
     let listen = if address.ends_with(":8470") { free.as_str() } else { "127.0.0.1:0" };
     let page = page
         .replace(address, &free)

@@ -2,7 +2,7 @@
 
 use waybill_guest::Failure;
 use waybill_guest::answers::{
-    Count, Escaping, FileKind, Finding, Findings, Place, RowNumber, Statement, Verdict, Word,
+    Count, Escaping, FileKind, Finding, Findings, OpenRecord, Place, RowNumber, Statement, Verdict, Word,
 };
 
 use crate::options::{List, Options, REFUSALS, UNDECIDED};
@@ -26,6 +26,8 @@ pub type RecordSink<'a> = &'a mut dyn FnMut(Record) -> Result<(), Failure>;
 pub struct Record {
     /// The list's name or the record's type, which stands in for a missing word for the result. It is never a row's content.
     pub name: Word,
+    /// False for a record that has the fields of a row's key, but belongs to no list.
+    pub is_listed: bool,
     /// A value for each of [`Options::record_fields`].
     pub values: Vec<Value>,
 }
@@ -53,10 +55,21 @@ pub fn read(format: &dyn Format, options: &Options, findings: &mut Findings) -> 
         delivery: file.required("file_delivery_field")?,
         result: file.required("file_result_field")?,
     };
+    let mut tally = RecordTally::default();
     for list in &options.lists {
-        report.read_list(format, list, findings)?;
+        report.read_list(format, list, findings, &mut tally)?;
+    }
+    // If no record can be understood, the settings are wrong or the file is an error message.
+    if let Some(failure) = tally.first_failure.filter(|_| tally.understood == 0) {
+        return Err(failure);
     }
     report.finish(findings).map(|()| FileKind::Answer)
+}
+
+#[derive(Default)]
+struct RecordTally {
+    understood: u64,
+    first_failure: Option<Failure>,
 }
 
 struct Report<'a> {
@@ -67,27 +80,57 @@ struct Report<'a> {
 }
 
 impl Report<'_> {
-    fn read_list(&self, format: &dyn Format, list: &List, findings: &mut Findings) -> Result<(), Failure> {
+    fn read_list(
+        &self,
+        format: &dyn Format,
+        list: &List,
+        findings: &mut Findings,
+        tally: &mut RecordTally,
+    ) -> Result<(), Failure> {
         let (mut place, mut has_findings) = (Place { row: 0, of: 0 }, false);
         if self.options.by_position {
-            format.each_record(list, &mut |_| {
-                place.of += 1;
+            format.each_record(list, &mut |record| {
+                place.of += u32::from(record.is_listed);
                 Ok(())
             })?;
         }
         let absence = format.each_record(list, &mut |record| {
-            place.row += 1;
+            place.row += u32::from(record.is_listed);
             let values = Values { fields: &self.options.record_fields, values: &record.values };
-            if values.holds("only_if") == Some(false) {
-                return Ok(());
+            if !record.is_listed || values.holds("only_if") == Some(false) {
+                return self.skipped(&record.name, values, place).map_or(Ok(()), |one| findings.report_record(one));
             }
             has_findings = true;
-            let statement = self.statement(list, &record.name, values, place);
-            findings.report_statement(
-                statement.map_err(|why| why.about(&format!("record {} of {:?}", place.row, list.place)))?,
-            )
+            match self.statement(list, &record.name, values, place) {
+                Ok(statement) => {
+                    tally.understood += 1;
+                    findings.report_statement(statement)
+                }
+                Err(why) => {
+                    tally
+                        .first_failure
+                        .get_or_insert_with(|| why.about(&format!("record {} of {:?}", place.row, list.place)));
+                    let at = values.all_words().next().unwrap_or(&record.name).span().at;
+                    findings.report_unclear(at, values.all_words())
+                }
+            }
         })?;
         if has_findings { Ok(()) } else { self.check_empty(list, (place.row == 0).then_some(absence)) }
+    }
+
+    /// What the host is told of a record that the settings skip. It is `None` if the record names no row.
+    fn skipped(&self, name: &Word, record: Values<'_>, place: Place) -> Option<OpenRecord> {
+        let (key, unexpected) = (record.pieces("row_fields"), record.unexpected_word("only_if"));
+        let code = unexpected.map_or(name, |piece| &piece.word);
+        let (finding, row) = if key.is_empty() {
+            let line = record.pieces("line_field").first().map(|piece| RowNumber::Line(piece.word.trim().span()));
+            (Finding::file(code), Some(line.or(self.options.by_position.then_some(RowNumber::Position(place)))?))
+        } else {
+            (Finding::row(key.iter().map(|piece| &piece.word), code), None)
+        };
+        let finding = finding.escaped(key.iter().find_map(Piece::escaping).unwrap_or(Escaping::Plain));
+        let verdict = unexpected.is_none().then_some(Verdict::Accepted);
+        Some(OpenRecord::Skipped(Statement { finding, row, verdict, is_notice: false }))
     }
 
     fn statement(&self, list: &List, name: &Word, record: Values<'_>, place: Place) -> Result<Statement, Failure> {

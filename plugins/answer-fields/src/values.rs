@@ -1,6 +1,7 @@
 //! What the fields of a record, or those of the whole answer, have turned out to hold.
 
 use waybill_guest::Failure;
+use waybill_guest::answers::Word;
 
 use crate::Field;
 use crate::text::{MOST_PIECES, Piece};
@@ -73,6 +74,16 @@ impl<'a> Values<'a> {
             if field.one_of.is_empty() { value.occurrences > 0 } else { words.any(|word| field.one_of.contains(&word)) }
         });
         each.max()
+    }
+
+    /// The word that has failed one of the setting's conditions. The opposite of `true` or `false` needs no explanation.
+    pub fn unexpected_word(self, setting: &str) -> Option<&'a Piece> {
+        let mut words = self.of(setting).flat_map(|(_, value)| &value.pieces);
+        words.find(|piece| !piece.word.is("true") && !piece.word.is("false"))
+    }
+
+    pub fn all_words(self) -> impl Iterator<Item = &'a Word> {
+        self.values.iter().flat_map(|value| &value.pieces).map(|piece| &piece.word)
     }
 
     fn of(self, setting: &str) -> impl Iterator<Item = (&'a Field, &'a Value)> {

@@ -43,15 +43,32 @@ impl AnswerReader for CsvAnswers {
             })?;
         }
         let (mut delivery, mut names_several) = (None, false);
+        let (mut has_statements, mut first_failure) = (false, None);
         let counts = each_line(answer, settings, &options, &mut |table, record| {
-            let statement = table.statement(record).map_err(|why| why.about(&format!("line {}", record.line)))?;
+            let in_line = |why: Failure| why.about(&format!("line {}", record.line));
+            table.check_end(record).map_err(in_line)?;
+            place.row += 1;
+            let statement = match table.statement(record) {
+                Ok(statement) => statement,
+                // An odd line may have moved all later results to other positions.
+                Err(why) if options.by_position => return Err(in_line(why)),
+                Err(why) => {
+                    first_failure.get_or_insert_with(|| in_line(why));
+                    return findings
+                        .report_unclear(record.fields.first().map_or(0, |word| word.span().at), &record.fields);
+                }
+            };
+            has_statements = true;
             if let Some(named) = table.delivery(record) {
                 names_several |= delivery.get_or_insert_with(|| named.clone()).bytes() != named.bytes();
             }
-            place.row += 1;
             let row = statement.row.or(options.by_position.then_some(RowNumber::Position(place)));
             findings.report_statement(Statement { row, ..statement })
         })?;
+        // If no line can be understood, the settings are wrong or the file is an error message.
+        if let Some(failure) = first_failure.filter(|_| !has_statements) {
+            return Err(failure);
+        }
         // Counts over several of our files say nothing of any one.
         for count in counts.into_iter().filter(|_| !names_several) {
             findings.count(delivery.iter().fold(count, Count::of))?;

@@ -76,7 +76,6 @@ impl Table {
     }
 
     pub fn statement(&mut self, record: &Record) -> Result<Statement, Failure> {
-        self.check_end(record)?;
         let field = |index: usize, what: &str| {
             let word = record.fields.get(index).filter(|word| !word.is_blank());
             word.ok_or_else(|| Failure::from(format!("column {} is empty, but must have {what}", index + 1)))
@@ -113,7 +112,7 @@ impl Table {
     }
 
     /// Fails on a last line that shows signs of being cut off.
-    fn check_end(&mut self, record: &Record) -> Result<(), Failure> {
+    pub fn check_end(&mut self, record: &Record) -> Result<(), Failure> {
         if record.has_line_break {
             self.fewest_fields = self.fewest_fields.min(record.fields.len());
             return Ok(());

@@ -5,7 +5,7 @@ use answer_fields::{Absence, Format, List, Record, RecordSink, Value};
 use waybill_guest::Failure;
 use waybill_guest::answers::Answer;
 
-use crate::layout::{FieldPlace, Layout};
+use crate::layout::{FieldPlace, Layout, OTHER_RECORDS, TRAILER};
 use crate::records::{Line, each_line};
 
 pub struct FixedWidthFile<'a> {
@@ -30,20 +30,27 @@ impl Format for FixedWidthFile<'_> {
     fn each_record(&self, list: &List, take: RecordSink<'_>) -> Result<Absence, Failure> {
         let fields = &self.layout.record_fields;
         let mut values = vec![Value::default(); fields.len()];
+        // This record has a row's key, and no record of a list has used it yet.
+        let mut unused: Option<Record> = None;
         each_line(self.answer.reopen(), &self.layout, |line| {
-            let is_listed = line.setting == list.setting;
+            let (is_listed, mut has_key) = (line.setting == list.setting, false);
             for (field, value) in fields.iter().zip(&mut values) {
                 if field.within.map_or(is_listed, |within| within.fits(line.text.bytes())) {
                     *value = Value::default();
                     self.cut(line, field, value)?;
+                    has_key |= field.is_key;
                 }
             }
-            if is_listed {
-                take(Record { name: line.text.slice(line.record_type.spelt()), values: values.clone() })
-            } else {
-                Ok(())
+            let record =
+                || Record { name: line.text.slice(line.record_type.spelt()), is_listed, values: values.clone() };
+            if ![OTHER_RECORDS, TRAILER].contains(&line.setting) {
+                unused = None;
+            } else if has_key && let Some(earlier) = unused.replace(record()) {
+                take(earlier)?;
             }
+            if is_listed { take(record()) } else { Ok(()) }
         })?;
+        unused.map_or(Ok(()), take)?;
         // Every record had a type that the settings know.
         Ok(Absence::EmptyList)
     }

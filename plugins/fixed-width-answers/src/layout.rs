@@ -15,7 +15,7 @@ use waybill_guest::{Declaration, Failure};
 
 pub const MOST_RECORD_BYTES: usize = 64 << 10;
 pub const TRAILER: &str = "trailer";
-const OTHER_RECORDS: &str = "other_records";
+pub const OTHER_RECORDS: &str = "other_records";
 
 pub struct Layout<'a> {
     /// Each with the setting that lists it. The most specific ones come first.
@@ -35,6 +35,7 @@ pub struct FieldPlace<'a> {
     pub within: Option<RecordType<'a>>,
     pub range: Range<usize>,
     pub is_reason: bool,
+    pub is_key: bool,
 }
 
 impl<'a> Layout<'a> {
@@ -137,6 +138,11 @@ impl<'a> FieldPlace<'a> {
         if needs_type && within.is_none() {
             return Err(invalid(field.setting, &format!("must name the type of its record, as in `T:{range}`")));
         }
-        Ok(Self { within, range: first - 1..last, is_reason: field.setting.ends_with("reason_fields") })
+        Ok(Self {
+            within,
+            range: first - 1..last,
+            is_reason: field.setting.ends_with("reason_fields"),
+            is_key: field.setting == "row_fields",
+        })
     }
 }

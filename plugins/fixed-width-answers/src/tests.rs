@@ -57,8 +57,9 @@ fn no_refusals_needs_a_whole_file_of_known_records() {
 fn a_field_may_be_in_an_earlier_record_and_after_any_character() {
     let settings = "refused_records: ?E; other_records: ?P; trailer: none; row_fields: ?P:6-7";
     let file = "1PAnn01\n2PZoë02\n3E\n";
+    let expected = "row 02: E refused | skipped row 01: P accepted";
     fails(file, settings, "set \"positions\"");
-    assert_eq!(read(file, &format!("{settings}; positions: characters")), "row 02: E refused");
-    assert_eq!(read(file.replace('o', ""), &format!("{settings}; positions: bytes")), "row 02: E refused");
+    assert_eq!(read(file, &format!("{settings}; positions: characters")), expected);
+    assert_eq!(read(file.replace('o', ""), &format!("{settings}; positions: bytes")), expected);
     assert_eq!(read(b"2PZo\xeb02\n3E\n", settings), "row 02: E refused");
 }

@@ -53,7 +53,7 @@ fn lists_have_many_shapes() {
         (
             r#"{"all":[null,{"e":null},{"e":{}}]}"#,
             "refused_records: all; by_position: yes; only_if: e",
-            "position 3 of 3: all refused",
+            "position 3 of 3: all refused | skipped position 1 of 3: all accepted | skipped position 2 of 3: all accepted",
         ),
         (
             r#"{"bad":{"@jo":"closed"}}"#,
@@ -73,6 +73,23 @@ fn lists_have_many_shapes() {
     ] {
         assert_eq!(read(file, settings), expected);
     }
+}
+
+#[test]
+fn an_index_selects_one_value_of_a_list() {
+    let file = r#"{"errors":[{"at":[{"index":2},{"index":0}]},{"at":[{"index":5},{"index":1}]}]}"#;
+    let lines = |path| read(file, &format!("refused_records: errors; line_field: {path}"));
+    assert_eq!(lines("at[0]/index"), "line 2: errors refused | line 5: errors refused");
+    assert_eq!(lines("at[1]/index"), "line 0: errors refused | line 1: errors refused");
+}
+
+#[test]
+fn odd_and_skipped_records_are_reported_beside_the_others() {
+    let file = r#"{"errors":[{"is":"error","why":"Bad header"},{"is":"error","id":1},{"is":"fatal","id":2}]}"#;
+    assert_eq!(
+        read(file, &format!("{ERRORS}; reason_fields: why; only_if: is = error")),
+        "row 1: errors refused | unclear (Bad header; error) | skipped row 2: fatal unknown"
+    );
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! conventions. It may have a third, which reads its answers: the module `answers` has an example. Each is a crate of type
 //! `cdylib` that depends on this one with the feature `builder`, `destination` or `answers` (and
 //! `default-features = false`), implements one trait and names the implementation in one macro. It is built for
-//! `wasm32-wasip2` or `wasm32-unknown-unknown` against the plugin interface, `wit/0.5.0/partner.wit`, whose comments say what each call
+//! `wasm32-wasip2` or `wasm32-unknown-unknown` against the plugin interface, `wit/0.6.0/partner.wit`, whose comments say what each call
 //! means, its units and its bounds.
 //!
 //! A plugin reports, the host decides: nothing that these functions return makes a delivery completed or failed by itself.

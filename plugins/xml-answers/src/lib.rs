@@ -2,16 +2,13 @@
 
 #[cfg(test)]
 mod fuzz;
-mod parser;
 #[cfg(test)]
 mod tests;
 
 use answer_fields::Options;
-use answer_fields::tree::Tree;
+use answer_fields::tree::{Tree, XmlParser};
 use waybill_guest::answers::{Answer, AnswerReader, FileKind, Findings, Meaning, Settings};
 use waybill_guest::{Declaration, Failure};
-
-use crate::parser::XmlParser;
 
 struct XmlAnswers;
 
@@ -25,6 +22,9 @@ impl AnswerReader for XmlAnswers {
     }
 
     fn read(answer: &mut Answer, settings: &Settings, findings: &mut Findings) -> Result<FileKind, Failure> {
+        if let Some(reader) = bank_returns::camt054::Camt054::from_general_settings(settings) {
+            return reader.read(answer, findings);
+        }
         let options = Options::read(settings)?;
         answer_fields::read(&Tree::<XmlParser>::new(answer, &options), &options, findings)
     }

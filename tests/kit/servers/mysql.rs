@@ -19,12 +19,16 @@ use crate::wait;
 pub struct MysqlServer {
     server: Child,
     client: PathBuf,
-    port: u16,
+    pub port: u16,
     directory: TempDir,
 }
 
 impl MysqlServer {
     pub async fn start() -> anyhow::Result<Self> {
+        Self::with_options(&[]).await
+    }
+
+    pub async fn with_options(options: &[&str]) -> anyhow::Result<Self> {
         let (directory, port, authority) = (tempfile::tempdir()?, free_port()?, Authority::new("databases")?);
         let (here, identity) = (directory.path().display().to_string(), authority.signed(&["localhost"])?);
         for (name, pem) in [("ca", authority.pem()), ("cert", identity.pem()), ("key", identity.key_pem())] {
@@ -49,7 +53,7 @@ impl MysqlServer {
 
         let mut command = bound_to_the_test(server);
         // Only root is affected by `--user`, and must give it.
-        command.args(&places).args(to_serve).args(["--user=root", "--bind-address=127.0.0.1"]);
+        command.args(&places).args(to_serve).args(options).args(["--user=root", "--bind-address=127.0.0.1"]);
         command.args([
             format!("--port={port}"),
             format!("--socket={here}/socket"),

@@ -103,7 +103,7 @@ async fn lse_08_a_login_that_the_database_refuses_waits_for_a_person_and_nothing
     let (server, (tenants, admin)) = (Sshd::start().await?, people().await?);
     let role = format!("crm_{}", tenants.name());
     let url = tenants.address().url(&role, tenants.name());
-    let host = InProcessHost::openssh(&server, plan(url, SQL)).await?;
+    let host = InProcessHost::openssh(&server, plan(url.clone(), SQL)).await?;
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     let id = host.create().await?;
     assert_sentence(&host.until_released(id).await?, &["rows", "refuses the login", &role, "correct the url"]);
@@ -126,6 +126,10 @@ async fn lse_08_a_login_that_the_database_refuses_waits_for_a_person_and_nothing
 
     admin.execute(AssertSqlSafe(format!("CREATE ROLE {role} LOGIN"))).await?;
     admin.execute(AssertSqlSafe(format!("GRANT SELECT ON people TO {role}"))).await?;
+    // `partner resume` checks the login first, which makes the host forget the refusal at once.
+    let query =
+        waybill_source::Query { sql: "SELECT :tenant".to_owned(), database: waybill_source::Database::Url(url) };
+    waybill_source::Queries::new(TENANT, [("rows".to_owned(), query)].into()).open("rows", &[]).await?;
     assert!(store::resume_destination(&host.api, TENANT, DESTINATION, "ada").await?.is_some());
     let job = host.until_woken(id).await?;
     assert_eq!((job.status, job.attempt_count), (Status::Completed, 2));

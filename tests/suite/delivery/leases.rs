@@ -52,9 +52,9 @@ async fn lse_02_an_upload_longer_than_the_lease_is_renewed_and_completes() -> an
     let gate = server.hold(When::Before, Action::Write);
     let id = host.create().await?;
     gate.reached().await?;
-    outlives_its_lease(&host, id, Duration::from_millis(600)).await?;
     let recovery = host.database.store(Role::Recovery).await?;
     let attempt = host.job(id).await?.attempt.unwrap_or_default();
+    outlives_its_lease(&host, id, Duration::from_millis(600)).await?;
     let taken = resolve(&recovery, id, attempt).await?;
     assert!(matches!(taken, Write::Refused(_)), "a renewed lease was taken over");
     gate.open();

@@ -94,9 +94,8 @@ async fn del_05_a_server_that_changed_against_the_contract_is_sent_nothing_until
     let worker = host.worker().await?;
     let id = host.create().await?;
     let why = waits_for_a_person(&host, id, 1).await?;
-    let (check, resumed) =
-        (format!("waybill partner check {DESTINATION}"), format!("waybill partner resume {DESTINATION}"));
-    for part in ["overwrites_last", "mail of 3 May", "posix-rename@openssh.com", "partner.toml", &check, &resumed] {
+    let resumed = format!("waybill partner resume {DESTINATION}");
+    for part in ["overwrites_last", "mail of 3 May", "posix-rename@openssh.com", "partner.toml", &resumed] {
         assert!(why.contains(part), "{part} is not in: {why}");
     }
     let job = host.job(id).await?;

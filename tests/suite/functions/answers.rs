@@ -9,7 +9,7 @@ use super::fixture::KeyedDestination;
 type Says = &'static [(u32, &'static str)];
 
 #[tokio::test]
-async fn answers_add_up_to_one_result_with_its_accepted_and_refused_rows() -> Result<()> {
+async fn ans_01_answers_add_up_to_one_result_with_its_accepted_and_refused_rows() -> Result<()> {
     let acme = KeyedDestination::new("all").await?;
     let cases: [(&[Says], &str); 11] = [
         (&[&[(0, "received")]], "received 0 0"),
@@ -37,7 +37,7 @@ async fn answers_add_up_to_one_result_with_its_accepted_and_refused_rows() -> Re
 }
 
 #[tokio::test]
-async fn an_answer_that_may_be_about_another_job_needs_a_person() -> Result<()> {
+async fn ans_02_an_answer_that_may_be_about_another_job_needs_a_person() -> Result<()> {
     let acme = KeyedDestination::new("once").await?;
     let tie = async |job, says: Says| {
         let answer = acme.answer(job, says).await?;

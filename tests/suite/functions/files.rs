@@ -14,12 +14,14 @@ async fn approve(
     is_identified: bool,
     checksum: &str,
 ) -> Result<Value> {
-    acme.ask(&format!("approve_kept_file('{job}', '{person}', {is_identified}, decode(repeat({checksum}, 32), 'hex'))"))
-        .await
+    acme.ask(&format!(
+        "approve_with_token('{job}', '{person}', {is_identified}, decode(repeat({checksum}, 32), 'hex'), NULL)"
+    ))
+    .await
 }
 
 #[tokio::test]
-async fn only_a_proven_second_person_lets_exactly_these_bytes_leave_once() -> Result<()> {
+async fn apr_01_only_a_proven_second_person_lets_exactly_these_bytes_leave_once() -> Result<()> {
     let acme = KeyedDestination::new("once").await?;
     acme.register(json!({ "keeping": { "approval": true } })).await?;
     let urgent = acme.create(&NewJob { priority: 9, ..acme.new_job() }).await?;

@@ -175,11 +175,12 @@ impl KeyedDestination {
             "INSERT INTO answers (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, sha256)
              VALUES ('{id}', '{}', '{}', '{id}', 1, 1, clock_timestamp(), sha256('{findings}'));
              SELECT begin_reading('{id}', '{id}', '{rules}');
-             SELECT add_findings('{id}', '{id}', '{findings}');
+             SELECT store_findings('{id}', '{id}', ARRAY(SELECT one FROM jsonb_populate_recordset(NULL::finding, '{findings}') AS one));
              SELECT finish_reading('{id}', '{id}', 'read', NULL, NULL, NULL, false)",
             self.tenant, self.destination
         );
         sqlx::raw_sql(AssertSqlSafe(read)).execute(&self.admin).await?;
+        store::answers::verdicts::judge_pending(&self.worker).await?;
         Ok(id)
     }
 

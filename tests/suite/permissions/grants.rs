@@ -12,11 +12,10 @@ use Role::{Api, Corrector, Dispatcher, Reader, Reconciler, Recovery, Worker};
 use waybill_tests::SeededDatabase;
 
 /// They can only be read.
-const VIEWS: [&str; 12] = [
+const VIEWS: [&str; 11] = [
     "unread_results",
     "answer_troubles",
     "awaited_statements",
-    "concerns",
     "counters_running_out",
     "destination_limits",
     "event_data",
@@ -49,7 +48,6 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("served_versions", BUT_DISPATCHER, ""),
     ("small_exports", BUT_DISPATCHER, ""),
     ("member_sizes", &[Worker], ""),
-    ("concerns", BUT_DISPATCHER, ""),
     ("open_concerns", BUT_DISPATCHER, ""),
     ("waiting_for_people", BUT_DISPATCHER, ""),
     ("unclear_answers", BUT_DISPATCHER, ""),
@@ -81,6 +79,7 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("answer_troubles", BUT_DISPATCHER, ""),
     ("unread_results", BUT_DISPATCHER, ""),
     ("answer_readers", BUT_DISPATCHER, ""),
+    ("answer_differences", &[Api], ""),
     ("answer_notices", &[Api], ""),
     ("answer_parts", &[Api], ""),
     ("answer_rows", &[Api], ""),

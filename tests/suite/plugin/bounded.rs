@@ -171,14 +171,28 @@ async fn plg_03_a_call_has_at_most_four_connections_to_the_tenants_database() ->
     .await
 }
 
-/// With so many remembered values the search for them takes milliseconds a message.
+/// The processor time that this thread has used, in clock ticks. Other work on the machine does not count.
+fn own_ticks() -> anyhow::Result<u64> {
+    let stat = std::fs::read_to_string("/proc/thread-self/stat")?;
+    let user_time = stat.rsplit_once(')').and_then(|(_, fields)| fields.split_whitespace().nth(11));
+    Ok(user_time.unwrap_or_default().parse()?)
+}
+
+/// The first 200 messages are searched for the values of all these rows. If later ones were searched too, a hundred times
+/// as many messages would be about a hundred times the work.
 #[tokio::test(flavor = "current_thread")]
 async fn plg_03_messages_past_the_last_that_is_written_cost_next_to_nothing() -> anyhow::Result<()> {
     let partners = Partners::new()?;
-    partners.bundle("one", "misbehaving-builder", "misbehaving-destination", "[limits]\nbuild_seconds = 60\n")?;
+    partners.bundle("one", "misbehaving-builder", "misbehaving-destination", "[limits]\nbuild_seconds = 600\n")?;
     let bundle = partners.load_only().await?;
-    let flooding = destination(&bundle, &[("behaviour", "log-flood"), ("messages", "50000")], Table(100_000));
-    assert_eq!(partners.build(&bundle, &flooding).await.map(|built| built.rows), Ok(0));
+    let work = async |messages: &str| {
+        let flooding = destination(&bundle, &[("behaviour", "log-flood"), ("messages", messages)], Table(5_000));
+        let before = own_ticks()?;
+        assert_eq!(partners.build(&bundle, &flooding).await.map(|built| built.rows), Ok(0));
+        anyhow::Ok(own_ticks()? - before)
+    };
+    let (few, many) = (work("200").await?, work("20000").await?);
+    assert!(many < 10 * (few + 1), "200 messages took {few} ticks, and 20,000 took {many}");
     Ok(())
 }
 

@@ -132,7 +132,7 @@ async fn plg_02_each_broken_bundle_is_refused_with_one_sentence_and_the_others_a
         (
             "version",
             "builder.wasm",
-            patched(&good_builder, "@0.5.0", "@0.9.0"),
+            patched(&good_builder, "@0.6.0", "@0.9.0"),
             &["builder.wasm", "waybill:partner 0.9.0", "supports 0.1.0, 0.2.0"],
         ),
         (

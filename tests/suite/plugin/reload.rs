@@ -247,7 +247,7 @@ async fn plg_02_a_broken_replacement_is_told_in_one_sentence_and_the_old_version
         ("destination.wasm", component_importing("wasi:http/types@0.2.0"), &["destination.wasm", "WASI"]),
         (
             "builder.wasm",
-            patched(&good_builder, "@0.5.0", "@0.9.0"),
+            patched(&good_builder, "@0.6.0", "@0.9.0"),
             &["builder.wasm", "0.9.0", "supports 0.1.0, 0.2.0"],
         ),
         (

@@ -212,7 +212,7 @@ async fn plg_02_a_destination_whose_name_is_taken_is_refused_by_itself_until_tha
 
     edit(&host.partners().join("beta"), "destinations.toml", |text| text.replace("'beta'", "'gamma'"))?;
     assert_eq!(settled(&registrar).await?, [replaced("beta", 1), replaced("acme", 2)]);
-    assert_eq!((revision(SECOND).await?, registrar.refusals()), (Some(2), Some(Vec::new())));
+    assert_eq!((revision(SECOND).await?, registrar.refusals().borrow().len()), (Some(2), 0));
 
     // Within a bundle, the name stays with the one that had it. The other keeps its earlier manifest too.
     raise(&acme(&host), 2)?;
@@ -345,6 +345,41 @@ async fn plg_01_a_host_starts_without_what_is_not_compiled_and_serves_it_when_it
     let (ended, told) = tokio::join!(served.run(), told);
     told?;
     assert!(ended, "something was under way");
+    Ok(())
+}
+
+#[tokio::test]
+async fn plg_02_a_host_reports_a_refusal_and_its_end_while_another_bundle_compiles() -> anyhow::Result<()> {
+    let server = Sshd::start().await?;
+    let (host, _) = host(&server).await?;
+    let directory = tempfile::tempdir()?;
+    let mut config = Config::default();
+    config.database.url = Some(host.database.url());
+    config.directories.partners = host.partners();
+    config.directories.data = directory.path().canonicalize()?;
+    config.plugins.every_seconds = 1;
+    let cache = config.partners_directory().compiled;
+    Plugins::open(&PluginSettings::new(cache.clone()))?;
+    // The compilation waits for this lock, so the registrar's first run never ends.
+    let lock = std::fs::File::create(cache.join("lock"))?;
+    lock.lock()?;
+    let stop = tokio_util::sync::CancellationToken::new();
+    let running = tokio::spawn(Host::start(&config, stop.clone()).await?.run());
+    opened(&cache.join("lock"), 2).await?;
+
+    let pool = host.database.store(Role::Reader).await?;
+    let reports = async |refusals: usize| {
+        let hosts = store::hosts::list(&pool).await?;
+        anyhow::Ok(hosts.iter().any(|host| host.report.refused_bundles.len() == refusals).then_some(()))
+    };
+    let broken = host.partners().join("broken");
+    std::fs::create_dir(&broken)?;
+    std::fs::write(broken.join("partner.toml"), "partner =")?;
+    wait::until("the refusal", async || reports(1).await).await?;
+    std::fs::remove_dir_all(&broken)?;
+    wait::until("the end of the refusal", async || reports(0).await).await?;
+    stop.cancel();
+    assert!(running.await?);
     Ok(())
 }
 

@@ -115,8 +115,8 @@ fn plg_01_the_earlier_guests_are_of_the_earlier_version_and_the_others_of_the_ne
     for (name, version) in [
         ("earlier-builder", "0.1.0"),
         ("earlier-destination", "0.1.0"),
-        ("csv-builder", "0.5.0"),
-        ("sftp-destination", "0.5.0"),
+        ("csv-builder", "0.6.0"),
+        ("sftp-destination", "0.6.0"),
     ] {
         assert!(names_a_version(&guest(name), version), "{name} is not of {version}");
     }

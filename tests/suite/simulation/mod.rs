@@ -32,7 +32,7 @@ enum Event {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn in_a_year_no_row_arrives_twice_and_none_is_lost_in_silence() -> Result<()> {
+async fn row_01_in_a_year_no_row_arrives_twice_and_none_is_lost_in_silence() -> Result<()> {
     #[expect(clippy::disallowed_methods, reason = "the variable chooses the seeds")]
     // In the year of seed 36, a restore loses the release of a refused row, and that row's second file has not arrived.
     let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "1,3-4,36".to_owned());

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use uuid::Uuid;
-use waybill_operations::explain::Story;
 use waybill_operations::owed::attention;
-use waybill_operations::{Action, JobRef, OperationError, jobs, rows};
+use waybill_operations::{Action, JobRef, OperationError, jobs, rows, verbs};
 use waybill_rules::rows::RowsWait;
 use waybill_store::rows::decisions::RowsDecision;
 use waybill_store::rows::owed::{self, RowStanding, WhyOwed};
@@ -67,7 +66,8 @@ impl World {
             if wait != RowsWait::OtherReceiver && self.sends_changes {
                 self.may_repeat = self.partner.keys().copied().collect();
             } else if wait != RowsWait::OtherReceiver && !self.partner.is_empty() {
-                let only = Some(self.partner.keys().copied().map(self.digests().await?).collect());
+                let only =
+                    Some(self.partner.keys().copied().map(self.digests().await?).map(|key| (key, key)).collect());
                 let skip = rows::SkipRequest {
                     query: None,
                     scope: BTreeMap::new(),
@@ -96,7 +96,7 @@ impl World {
 
     async fn follow_explanation(&mut self, id: Uuid) -> Result<()> {
         let job = JobRef { tenant: self.db.tenant, id };
-        let Some(recommended) = Story::of(&jobs::record(&self.db.api, job).await?).recommended else { return Ok(()) };
+        let Some(recommended) = Box::pin(verbs::explain(&self.db.api, job)).await?.recommended else { return Ok(()) };
         self.steps.push(format!("  operator: {id}: {}", recommended.advice));
         match recommended.action {
             Some(Action::Reconcile { .. }) => {
@@ -202,6 +202,7 @@ impl World {
             key_file: None,
             job,
             only_refused,
+            only_own_file: false,
             anyway: false,
             decision: Some(decision()),
         };

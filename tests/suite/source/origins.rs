@@ -1,11 +1,15 @@
 //! What a source says of its own time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use waybill_source::{Database, Origin, Queries, Query};
+use tokio::io::AsyncReadExt as _;
+use tokio::net::{TcpListener, TcpStream};
+use waybill_embedded::postgres::SUPERUSER;
+use waybill_source::{Database, Origin, Queries, Query, Value};
 use waybill_tests::failover::Server;
+use waybill_tests::services::free_port;
 use waybill_tests::switchover::Pair;
 use waybill_tests::{Installation, MysqlServer, wait};
 
@@ -39,6 +43,112 @@ async fn a_replica_of_mariadb_names_the_missing_right_and_is_behind_while_it_is_
     assert!(origin_at(&server.url()).await?.doubts.concat().contains("GRANT REPLICA MONITOR"));
     server.sql("GRANT REPLICA MONITOR ON *.* TO reader@'%'").await?;
     assert_eq!(origin_at(&server.url()).await?.replayed_until, Some(time::OffsetDateTime::UNIX_EPOCH));
+
+    server.sql("SET GLOBAL read_only = 0").await?;
+    let advice = origin_at(&server.url()).await?.stalled.context("no advice for a promoted replica")?;
+    server.sql(advice.split('`').nth(1).unwrap()).await?;
+    assert_eq!(origin_at(&server.url()).await?.replayed_until, None);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_replica_of_mariadb_is_behind_while_a_transaction_is_still_arriving() -> anyhow::Result<()> {
+    let (primary, replica) = tokio::try_join!(
+        MysqlServer::with_options(&["--log-bin=log", "--server-id=7", "--binlog-format=row"]),
+        MysqlServer::start()
+    )?;
+    primary
+        .sql(
+            "GRANT REPLICATION SLAVE ON *.* TO reader@'%'; RESET MASTER; CREATE TABLE orders (note text); \
+        INSERT INTO orders SELECT REPEAT('x', 1000) FROM seq_1_to_1000",
+        )
+        .await?;
+    // The link passes half of that transaction, and the rest when the test says so.
+    let link = TcpListener::bind("127.0.0.1:0").await?;
+    replica
+        .sql(&format!(
+            "GRANT REPLICA MONITOR ON *.* TO reader@'%'; CHANGE MASTER TO master_host = '127.0.0.1', master_port = {}, \
+        master_user = 'reader', master_password = 'se@cret'; START SLAVE",
+            link.local_addr()?.port()
+        ))
+        .await?;
+    let (mut requests, mut to_replica) = link.accept().await?.0.into_split();
+    let (mut changes, mut to_primary) = TcpStream::connect(("127.0.0.1", primary.port)).await?.into_split();
+    tokio::spawn(async move { tokio::io::copy(&mut requests, &mut to_primary).await });
+    tokio::io::copy(&mut (&mut changes).take(500_000), &mut to_replica).await?;
+    let is_idle = "SELECT count(*) FROM information_schema.innodb_trx, information_schema.processlist WHERE state LIKE '%has read all relay log%'";
+    wait::until("the first half", async || {
+        // The server refreshes its list of transactions only if nobody has read it for 100 ms.
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        Ok((replica.sql(is_idle).await? != "0").then_some(()))
+    })
+    .await?;
+    assert_eq!(origin_at(&replica.url()).await?.replayed_until, Some(time::OffsetDateTime::UNIX_EPOCH));
+
+    tokio::spawn(async move { tokio::io::copy(&mut changes, &mut to_replica).await });
+    wait::until("the rest", async || Ok(origin_at(&replica.url()).await?.replayed_until.is_none().then_some(())))
+        .await?;
+    assert_eq!(replica.sql("SELECT count(*) FROM orders").await?, "1000");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn behind_a_pooler_the_position_is_that_of_the_server_with_the_snapshot() -> anyhow::Result<()> {
+    let (pair, here, port) = (Box::pin(Pair::of(Server::primary().await?)).await?, Installation::new()?, free_port()?);
+    pair.cut_off_standby().await?;
+    let [primary, standby] = pair.sockets();
+    std::fs::write(
+        here.path("pooler.ini"),
+        format!(
+            "[databases]\npostgres = host={primary},{standby} user={SUPERUSER}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\n\
+         unix_socket_dir =\nauth_type = any\npool_mode = transaction\ndefault_pool_size = 2\nserver_round_robin = 1\n"
+        ),
+    )?;
+    let pooler = here.start(&format!(
+        "exec /usr/sbin/pgbouncer $([ $UID != 0 ] || /usr/bin/stat -c '-u %U' {primary}) pooler.ini"
+    ))?;
+    pooler.logs("process up").await?;
+    // Two clients at once make the pooler connect to both servers, which then take turns.
+    let url = format!("postgres://any@127.0.0.1:{port}/postgres");
+    here.ok(&format!(r"psql {url} -c BEGIN -c '\! psql {url} -c SELECT' -c END"));
+    let mut seen = BTreeSet::new();
+    wait::until("both servers", async || {
+        let query =
+            Query { sql: "SELECT pg_is_in_recovery(), :tenant".to_owned(), database: Database::Url(url.clone()) };
+        let mut rows = Queries::new(TENANT, BTreeMap::from([("rows".to_owned(), query)])).open("rows", &[]).await?;
+        let is_behind = rows.origin().unwrap().replayed_until.is_some();
+        assert_eq!(rows.next(1).await?[0][0], Value::Boolean(is_behind));
+        if !seen.insert(is_behind) {
+            here.ok(&format!("psql {url} -c SELECT"));
+        }
+        Ok((seen.len() == 2).then_some(()))
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_logical_replica_is_doubted_and_its_stalled_subscription_is_named() -> anyhow::Result<()> {
+    let logical =
+        async |data: &std::path::Path| Ok(std::fs::write(data.join("postgresql.auto.conf"), "wal_level = logical")?);
+    let (server, here) = (Server::primary().await?.restart(logical).await?, Installation::new()?);
+    let publisher = server.database().url();
+    let subscriber = format!("{}/postgres", publisher.rsplit_once('/').unwrap().0);
+    here.ok(&format!(
+        r#"psql '{publisher}' -c 'CREATE TABLE orders (id int); CREATE PUBLICATION orders FOR TABLE orders' \
+               -c "SELECT pg_create_logical_replication_slot('orders', 'pgoutput')"
+           psql '{subscriber}' -c 'CREATE TABLE orders (id int); CREATE ROLE plain LOGIN' \
+               -c "CREATE SUBSCRIPTION orders CONNECTION '{publisher}' PUBLICATION orders WITH (create_slot = false, copy_data = false)""#));
+    let plain = format!("postgres://plain@{}", subscriber.split_once('@').unwrap().1);
+    let running =
+        wait::until(
+            "the subscription",
+            async || Ok(Some(origin_at(&plain).await?).filter(|one| one.stalled.is_none())),
+        )
+        .await?;
+    assert!(running.doubts.concat().contains("logical replication") && running.replayed_until.is_none());
+    here.ok(&format!("psql '{publisher}' -c 'ALTER TABLE orders ADD note text; INSERT INTO orders VALUES (1)'"));
+    let advice = wait::until("the stall", async || Ok(origin_at(&plain).await?.stalled)).await?;
+    assert!(advice.contains("subscription orders"), "{advice}");
     Ok(())
 }
 

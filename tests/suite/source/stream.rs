@@ -77,7 +77,8 @@ async fn source_letting_go_of_the_rows_ends_the_query() -> anyhow::Result<()> {
         let sql = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'waybill-source'";
         Ok(sqlx::query_scalar(sql).fetch_one(&admin).await?)
     };
-    let sql = "select n from generate_series(1, 100000000) n where :tenant is not null";
+    // In the select list, the series is streamed. In FROM, PostgreSQL would first store all of it.
+    let sql = "select generate_series(1, 100000000) as n where :tenant is not null";
     let mut rows = open(&database, sql).await?;
     assert!(!rows.next(10).await?.is_empty());
     assert_eq!(count().await?, 1);

@@ -52,19 +52,22 @@ async fn ops_01_migrating_twice_and_at_once_does_it_once_and_tells_what_was_done
 }
 
 /// The last migration of the latest release. `docs/development.md` says when to raise it.
-const RELEASED_SCHEMA: i64 = 83;
+const RELEASED_SCHEMA: i64 = 107;
+/// Whether hosts of the latest release may keep running on the new schema.
+const IS_ROLLING_UPGRADE: bool = false;
 
 #[tokio::test]
-async fn each_migration_since_the_latest_release_admits_its_hosts() -> anyhow::Result<()> {
+async fn unreleased_migrations_admit_released_hosts_exactly_if_the_upgrade_is_rolling() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
-    let refusing: Vec<i64> = sqlx::query_scalar(
+    let wrong: Vec<i64> = sqlx::query_scalar(
         "SELECT version FROM _sqlx_migrations LEFT JOIN migration_compatibility USING (version)
-         WHERE version > $1 AND (oldest_schema IS NULL OR oldest_schema > $1)",
+         WHERE version > $1 AND coalesce(oldest_schema <= $1, false) <> $2",
     )
     .bind(RELEASED_SCHEMA)
+    .bind(IS_ROLLING_UPGRADE)
     .fetch_all(&mut db.login(Role::Reader).await?)
     .await?;
-    assert!(refusing.is_empty(), "see \"Write a migration\" in docs/development.md: {refusing:?}");
+    assert!(wrong.is_empty(), "see \"Write a migration\" in docs/development.md: {wrong:?}");
     Ok(())
 }
 

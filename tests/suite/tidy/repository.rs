@@ -16,7 +16,7 @@ const LONGEST_FILE_LINES: usize = 500;
 #[test]
 fn lse_09_no_code_reads_the_hosts_clock() -> anyhow::Result<()> {
     let mut wrong = Vec::new();
-    for source in sources::product()? {
+    for source in sources::product()?.iter().filter(|source| source.text.contains("::now")) {
         // Signatures, the ends of keys, reports and a server's `Retry-After` go by the host's time; no transition depends on it.
         let exempt = [
             "host/telemetry",
@@ -50,10 +50,12 @@ fn lse_09_a_reading_of_the_clock_is_found() {
 
 #[test]
 fn lse_09_every_statement_asks_the_clock_and_not_the_transactions_start() -> anyhow::Result<()> {
+    // A function may use the start of its transaction to recognize the rows that this transaction has written.
+    const AS_IDENTIFIER: &str = "this_transaction constant timestamptz := transaction_timestamp()";
     let start = Regex::new(r"\bnow\(\)|\bcurrent_timestamp\b|\blocaltimestamp\b|\btransaction_timestamp\(\)")?;
     let wrong: Vec<String> = statements::all()?
         .into_iter()
-        .filter(|statement| start.is_match(&statement.text))
+        .filter(|statement| start.is_match(&statement.text) && statement.text != AS_IDENTIFIER)
         .map(|statement| format!("{}: {}", statement.place, statement.text))
         .collect();
     assert!(wrong.is_empty(), "the start of the transaction stands for the time in:\n{}", wrong.join("\n"));
@@ -63,10 +65,13 @@ fn lse_09_every_statement_asks_the_clock_and_not_the_transactions_start() -> any
 /// NOTIFY takes a lock that serialises commits. The broker's wake-ups are written in transactions of their own.
 #[test]
 fn tidy_no_transition_notifies() -> anyhow::Result<()> {
-    let notifies = Regex::new(r"(^|; ?)notify\b|\bpg_notify\b")?;
+    let notifies = Regex::new(r"(^|; ?|\b(begin|then|else|loop) )notify\b|\bpg_notify\b")?;
     let mut wrong: Vec<String> = statements::all()?
         .into_iter()
-        .filter(|statement| notifies.is_match(&statement.text) && !statement.place.contains("wake"))
+        .filter(|statement| {
+            notifies.is_match(&statement.text)
+                && !(statement.place.starts_with("host/") && statement.place.contains("wake"))
+        })
         .map(|statement| statement.place)
         .collect();
     let on_jobs = Regex::new(r"create (?:constraint )?trigger \w+[^;]* on (?:export_jobs|outbox)\b[^;]*notify")?;

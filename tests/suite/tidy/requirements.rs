@@ -1,4 +1,4 @@
-//! The ids in `tests/requirements.md` and the ids in the tests' names are the same.
+//! The ids in `tests/requirements.md` and the ids in the tests' names are the same, and each guarantee lists some of them.
 
 use std::collections::BTreeSet;
 
@@ -19,13 +19,31 @@ fn tidy_every_requirement_has_a_test_and_every_id_of_a_test_is_listed() -> anyho
 }
 
 #[test]
+fn tidy_every_guarantee_names_its_tests() -> anyhow::Result<()> {
+    let known = listed(&std::fs::read_to_string(sources::repository().join("tests/requirements.md"))?);
+    let page = std::fs::read_to_string(sources::repository().join("docs/reference/guarantees.md"))?;
+    let guarantees: Vec<_> = regex::Regex::new(r"(?m)^\d+\. .*(\n .*)*")?.find_iter(&page).collect();
+    assert!(guarantees.len() >= 25, "only {} guarantees were found", guarantees.len());
+    for guarantee in guarantees.iter().map(regex::Match::as_str) {
+        // tests/run.sh selects tests by this line.
+        let ids = guarantee.lines().last().and_then(|line| line.trim().strip_prefix("Tests: ")?.strip_suffix('.'));
+        let are_known = ids.is_some_and(|ids| ids.split(", ").all(|id| known.iter().any(|one| one == id)));
+        assert!(
+            are_known,
+            "end this with a line of ids from tests/requirements.md, as in `Tests: CLM-01.`:\n{guarantee}"
+        );
+    }
+    Ok(())
+}
+
+#[test]
 fn tidy_requirements_are_read_as_they_are_written() {
     let known = BTreeSet::from(["CAN-04".to_owned(), "FEN-01".to_owned()]);
     assert_eq!(ids_in("can_04_lock_wait_is_busy", &known), BTreeSet::from(["CAN-04".to_owned()]));
     assert_eq!(ids_in("a_fen_01_and_can_99", &known), BTreeSet::from(["FEN-01".to_owned(), "CAN-99".to_owned()]));
     assert!(ids_in("a_row_of_all_32_bytes", &known).is_empty());
     assert_eq!(listed("| CAN-04 | Busy |\ntext CAN-05\n| --- | --- |\n"), ["CAN-04"]);
-    let source = "#[tokio::test] async fn one() {} fn none() {} proptest! { #[test] fn two(x in 0..1) {} }";
+    let source = "#[tokio::test] async fn one() {} fn none() {} #[test] #[ignore] fn long() {} proptest! { #[test] fn two(x in 0..1) {} }";
     assert_eq!(tests_in(source.parse().unwrap()), ["one", "two"]);
 }
 
@@ -70,7 +88,8 @@ fn test_names() -> anyhow::Result<Vec<String>> {
     Ok(found)
 }
 
-/// Functions that come after an attribute whose last word is `test`, also inside macros such as `proptest!`.
+/// Functions that come after an attribute whose last word is `test`, also inside macros such as `proptest!`. Ignored
+/// tests do not count.
 fn tests_in(tokens: TokenStream) -> Vec<String> {
     let mut names = Vec::new();
     let mut marked = false;
@@ -82,6 +101,7 @@ fn tests_in(tokens: TokenStream) -> Vec<String> {
             TokenTree::Group(group) => {
                 if after_hash {
                     marked |= names_test(group.stream());
+                    marked &= !group.stream().to_string().starts_with("ignore");
                 } else {
                     names.extend(tests_in(group.stream()));
                 }

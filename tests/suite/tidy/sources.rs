@@ -38,7 +38,9 @@ pub fn host(extension: &str) -> anyhow::Result<Vec<Source>> {
 pub fn product() -> anyhow::Result<Vec<Source>> {
     let mut all = host("rs")?;
     let mut for_tests: Vec<Vec<String>> = Vec::new();
-    for source in &all {
+    // Parsing is slow, so only files with a conditional module are parsed.
+    let conditional_module = regex::Regex::new(r"#\[cfg[^;{]*mod \w+;")?;
+    for source in all.iter().filter(|source| conditional_module.is_match(&source.text)) {
         for item in source.syntax()?.items {
             if let syn::Item::Mod(module) = item
                 && module.content.is_none()

@@ -1,4 +1,4 @@
-//! Every SQL statement of the host: `.sql` files, and string literals that begin like one.
+//! Every SQL statement in `sql/`, in the host's `.sql` files, and in its string literals that begin like one.
 
 use proc_macro2::TokenStream;
 
@@ -15,6 +15,11 @@ pub fn all() -> anyhow::Result<Vec<Statement>> {
         .into_iter()
         .map(|source| Statement { place: source.path.display().to_string(), text: normal(&source.text) })
         .collect();
+    for source in sources::files("sql", "sql")? {
+        for text in normal(&source.text).split(';') {
+            found.push(Statement { place: source.path.display().to_string(), text: text.trim().to_owned() });
+        }
+    }
     for source in sources::host("rs")? {
         let tokens: TokenStream =
             source.text.parse().map_err(|error| anyhow::anyhow!("{}: {error}", source.path.display()))?;
@@ -32,4 +37,10 @@ pub fn all() -> anyhow::Result<Vec<Statement>> {
 pub fn normal(text: &str) -> String {
     let without_comments: Vec<&str> = text.lines().map(|line| line.split("--").next().unwrap_or_default()).collect();
     without_comments.join(" ").split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase()
+}
+
+#[test]
+fn tidy_the_statements_inside_functions_are_read() -> anyhow::Result<()> {
+    assert!(all()?.iter().any(|one| one.place.starts_with("sql/") && one.text.starts_with("update export_jobs set ")));
+    Ok(())
 }

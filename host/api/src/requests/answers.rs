@@ -129,6 +129,9 @@ pub struct ListNotices {
     pub answer: String,
     /// Only those of the part with this number.
     pub part: Option<u32>,
+    /// Also list the records that match no job, and what a changed reader has read differently.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all: bool,
     #[serde(default)]
     pub limit: Limit,
     /// The `next` of the page before.
@@ -142,7 +145,8 @@ impl Operation for ListNotices {
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let skip = cursor::<u32>(self.cursor)?.unwrap_or_default();
         let found =
-            answers::notices(&context.pool, context.tenant, &self.answer, self.part, skip, self.limit.0 + 1).await?;
+            answers::notices(&context.pool, context.tenant, &self.answer, self.part, self.all, skip, self.limit.0 + 1)
+                .await?;
         Ok(Page::of(found, &self.limit, |_| skip.saturating_add(self.limit.0.into()).to_string()))
     }
 }

@@ -125,7 +125,7 @@ impl Operation for EnableDestination {
         } else if answer.was_retired {
             format!("{NO_LONGER_RETIRED} {}", jobs_tried(answer.woken))
         } else {
-            format!("its jobs can start again. {}", jobs_tried(answer.woken))
+            format!("Its jobs can start again. {}", jobs_tried(answer.woken))
         };
         Ok(Done::new("Enabled", sentence, Switch { destination: answer.destination }))
     }

@@ -113,7 +113,7 @@ impl Operation for ExplainJob {
     const ROUTE: Route = Route::get("job.explain", "/jobs/{job}/explanation");
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        Ok(Story::of(&jobs::record(&context.pool, context.job(&self.job).await?).await?))
+        Box::pin(waybill_operations::verbs::explain(&context.pool, context.job(&self.job).await?)).await
     }
 }
 
@@ -174,6 +174,9 @@ pub struct JobProgress {
     pub held: bool,
     /// A look at the partner's server is due or under way.
     pub looking: bool,
+    /// What the API's reply to the commit says, where a reader reads that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commit_reply: Option<store::answers::api_results::CommitReply>,
     pub events: Vec<Line>,
 }
 
@@ -184,6 +187,13 @@ impl Operation for JobEvents {
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let job = context.job(&self.job).await?;
         let record = jobs::record(&context.pool, job).await?;
+        let commit_reply = if record.job.status == Status::Completed {
+            store::answers::api_results::commit_reply(&context.pool, job.id).await?
+        } else {
+            None
+        };
+        // The reply may have been read between those two reads.
+        let record = if commit_reply.is_some() { jobs::record(&context.pool, job).await? } else { record };
         let (status, wait) = (record.job.status, record.wait().cloned());
         let looks_have_ended = record.later_looks().is_some_and(|looks| looks.next == store::ComingLook::Never);
         let needs_a_person = record.waits_for_a_person()
@@ -207,6 +217,7 @@ impl Operation for JobEvents {
             looking: record
                 .later_looks()
                 .is_some_and(|looks| matches!(looks.next, store::ComingLook::Due | store::ComingLook::UnderWay)),
+            commit_reply,
             events: record.timeline(),
         })
     }

@@ -86,7 +86,10 @@ impl Operation for DecideBalancedRows {
                 "Due",
                 format!("The next job reaches back for {}. Wait for it, or create one now.", counted(rows, "row")),
             ),
-            (_, false) => ("WrittenOff", format!("Wrote off {}.", counted(rows, "row"))),
+            (_, false) => (
+                "WrittenOff",
+                format!("Wrote off {}.{}", counted(rows, "row"), rows::await_journal(&context.pool).await?),
+            ),
         };
         Ok(Done::new(outcome, sentence, DecidedRows { rows }))
     }

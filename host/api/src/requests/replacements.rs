@@ -62,8 +62,15 @@ impl Operation for ReplaceJob {
         Route { status: 201, ..Route::post("job.replace", "/jobs/{job}/replacements", AccessRole::Replacer) };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
+        self.replace(context, false).await
+    }
+}
+
+impl ReplaceJob {
+    pub(crate) async fn replace(self, context: &Context, dry_run: bool) -> Result<Done<Replacement>> {
         let job = context.job(&self.job).await?;
         let request = jobs::ReplaceRequest {
+            dry_run,
             by: context.by(),
             reason: self.reason,
             cannot_upload: self.cannot_upload,

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use uuid::Uuid;
 use waybill_operations::rows::{
     self, FoundRow, MOST_KEY_BYTES, ReleaseRequest, ReleasedRows, SkipRequest, SkippedRows,
@@ -120,11 +122,11 @@ pub struct SkipRows {
     /// What a worker gets in place of `key_file`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
-    pub key_digests: Option<HashSet<Uuid>>,
+    pub key_digests: Option<rows::NamedKeys>,
     /// State that every row which the query returns has left. While jobs wait for the record, this or `key_file` is needed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub all: bool,
-    /// Record the named keys although neither the query nor the record has any of them.
+    /// State that the named keys are right, although all are unknown or some resemble the keys of unsent rows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub anyway: bool,
     pub reason: Words,
@@ -164,11 +166,28 @@ impl Operation for SkipRows {
     }
 }
 
+/// Completes a worker's answer to a skip, on the host that has the person's file.
+pub(crate) fn finish_skip(context: &Context, input: Value, answer: Value) -> BoxFuture<'_, Result<Value>> {
+    Box::pin(async move {
+        let mut done: Done<SkippedRows> = serde_json::from_value(answer)?;
+        let skipped = &mut done.about;
+        if let Some(file) = input.get("key_file").and_then(Value::as_str) {
+            let record =
+                rows::record_in_force(&context.pool, context.tenant, skipped.destination, Some(&skipped.query)).await?;
+            skipped.name_keys(&record, file)?;
+        }
+        done.sentence =
+            skipped.in_words() + if skipped.dry_run { "" } else { rows::await_journal(&context.pool).await? };
+        Ok(serde_json::to_value(done)?)
+    })
+}
+
 /// Let rows that count as sent leave again.
 ///
 /// They leave with the next file if the query still returns them. Name them by their keys, or by a job.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct ReleaseRows {
     /// The destination's name or id.
     pub destination: String,
@@ -186,6 +205,9 @@ pub struct ReleaseRows {
     /// With `job`: release only the rows that the partner has refused, in that file or in all files of its set.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub refused: bool,
+    /// A verb names each file of a set by itself.
+    #[serde(skip)]
+    pub only_own_file: bool,
     /// Release all rows of a file that is refused in part, because the partner confirms that they have taken none.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub anyway: bool,
@@ -220,6 +242,7 @@ impl Operation for ReleaseRows {
             key_file: self.key_file.as_deref(),
             job: job.map(|job| job.id),
             only_refused: self.refused,
+            only_own_file: self.only_own_file,
             anyway: self.anyway,
             decision: (!self.dry_run).then(|| (context.by(), self.reason.0)),
         };

@@ -10,7 +10,7 @@ use waybill_api::requests::answers::{
 };
 use waybill_api::requests::fields::Limit;
 use waybill_operations::answers::{
-    AnswerDetails, notice_in_words, part_in_words, result_of_part, state_in_words, verdict_in_words,
+    AnswerDetails, advice_on_keys, notice_in_words, part_in_words, result_of_part, state_in_words, verdict_in_words,
 };
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::jobs::JobSummary;
@@ -106,7 +106,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                         (answer_forms::hand_in(answer.destination, Some(answer.answer)).button(visit))
                         (answer_forms::record_in_place_of(answer.answer).button(visit))
                     }
-                    @if answer.notices.is_some() { (notices_button(visit, answer.answer)) }
+                    @if answer.has_records_to_review() { (notices_button(visit, answer.answer)) }
                     @if answer.needs_person { (dismiss.button(visit)) }
                     @if answer.is_kept && visit.may::<DownloadAnswer>() {
                         a.button href=(visit.link(&format!("/v1/answers/{}/download", answer.answer), &[])) { "Download" }
@@ -167,7 +167,7 @@ pub(super) async fn of_job(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup
         section #answers.card {
             h2 { "Answers: " (standing.summary) }
             (Table::new(["Fetched", "File", "Says", "How"], answered.answers.iter().map(row)).markup(""))
-            @if let Some(answer) = standing.answer_with_notices { div.buttons { (notices_button(visit, answer)) } }
+            @if let Some(answer) = standing.answer_with_differences.or(standing.answer_with_notices) { div.buttons { (notices_button(visit, answer)) } }
             @if standing.has_rows_to_list {
                 div.buttons {
                     @if visit.may::<ListRefusedRows>() {
@@ -197,6 +197,7 @@ pub(super) async fn refused_rows(visit: &Visit<'_>, typed: &str) -> Result<Page>
         div.heading { h1 { "Rows that were not accepted" } a.button href=(visit.job_link(job)) { "Open the job" } }
         p { (prose(visit, &answered.sentence)) }
         section.card { (table.markup("The answers name no such row.")) }
+        @if let Some(advice) = advice_on_keys(&page.items) { p { (prose(visit, advice)) } }
         (pager(visit, page.next.as_deref()))
     };
     Ok(Page::new("Rows that were not accepted", body).with(table))
@@ -205,13 +206,14 @@ pub(super) async fn refused_rows(visit: &Visit<'_>, typed: &str) -> Result<Page>
 fn notices_button(visit: &Visit<'_>, answer: uuid::Uuid) -> Markup {
     html! {
         @if visit.may::<ListNotices>() {
-            a.button href=(visit.link(&format!("/answers/{answer}/notices"), &[])) { "Show the notices" }
-        } @else { small { "Seeing the notices needs the role downloader." } }
+            a.button href=(visit.link(&format!("/answers/{answer}/notices"), &[])) { "Show the records to review" }
+        } @else { small { "Seeing the records to review needs the role downloader." } }
     }
 }
 
 pub(super) async fn notices(visit: &Visit<'_>, typed: &str) -> Result<Page> {
-    let read = |limit, cursor| visit.ask(ListNotices { answer: typed.to_owned(), part: None, limit, cursor });
+    let read =
+        |limit, cursor| visit.ask(ListNotices { answer: typed.to_owned(), part: None, all: true, limit, cursor });
     let page = pages(visit, read).await?;
     let row = |one: &AnswerNotice| {
         let (subject, says) = notice_in_words(one);
@@ -225,10 +227,10 @@ pub(super) async fn notices(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     };
     let table = Table::new(["Row", "Result", "Reason", "Job"], page.items.iter().map(row));
     let body = html! {
-        div.heading { h1 { "Notices" } a.button href=(link(visit, typed)) { "Open the answer" } }
-        p { "A notice refuses nothing, so do not send these rows again. Dismiss the answer once you have acted on them." }
-        section.card { (table.markup("The answer has no notices.")) }
+        div.heading { h1 { "Records to review" } a.button href=(link(visit, typed)) { "Open the answer" } }
+        p { "These are notices, records that match no job, and what a changed reader has read differently. None of them alone is a reason to send a row again. Dismiss the answer once you have acted on them." }
+        section.card { (table.markup("The answer has no such records.")) }
         (pager(visit, page.next.as_deref()))
     };
-    Ok(Page::new("Notices", body).with(table))
+    Ok(Page::new("Records to review", body).with(table))
 }

@@ -4,9 +4,9 @@ use futures::future::try_join_all;
 use maud::{Markup, html};
 use serde_json::json;
 use uuid::Uuid;
-use waybill_api::requests::destinations::ResumeDestination;
 use waybill_api::requests::installation::AcknowledgeFindings;
 use waybill_api::requests::job_reads::{ExplainJob, ShowJob, TaggedJob};
+use waybill_api::verbs::Resume;
 use waybill_operations::owed::attention::Attention;
 use waybill_operations::owed::inbox::{self, About, Item};
 use waybill_operations::{OperationError, row_words};
@@ -80,7 +80,7 @@ fn form_without_job(about: About<'_>) -> Option<Form> {
     match about {
         About::File(missing) => Some(dismiss(missing.id)),
         About::Concern(Concern { kind, destination, .. }) if kind == "needs_attention" => Some(
-            Form::new::<ResumeDestination>("Resume", json!({ "destination": destination, "keep_disabled": true }))
+            Form::new::<Resume>("Resume", json!({ "destination": destination }))
                 .means("Fix the cause first. Its waiting jobs are then tried at once."),
         ),
         About::Check(check) if page_of_check(check).is_none() => Some(

@@ -3,7 +3,8 @@
 use maud::{Markup, html};
 use serde_json::json;
 use waybill_api::requests::fields::job_tag;
-use waybill_api::requests::{decisions, destinations, holds, job_changes, owed, partners, periods, replacements};
+use waybill_api::requests::{holds, job_changes, partners, periods, replacements};
+use waybill_api::verbs::{GiveUp, Resend, Resume, Retry, Settle};
 use waybill_operations::destinations::DestinationSummary;
 use waybill_operations::explain::{Consequence, OfferedStep, Story};
 use waybill_operations::jobs::JobSummary;
@@ -84,7 +85,7 @@ impl Actions<'_> {
         let recommended = self.story.recommended.as_ref().filter(|one| one.is_first_sending)?;
         let Some(Action::Replace { job, .. }) = &recommended.action else { return None };
         let known = json!({ "job": job.id, "reason": FIRST_SENDING, "only_if_unsent": true });
-        Some(Form::new::<replacements::ReplaceJob>(RETRY, known))
+        Some(Form::new::<Retry>(RETRY, known))
     }
 
     /// One form for both outcomes, if settling is recommended. Neither is chosen at first.
@@ -102,9 +103,7 @@ impl Actions<'_> {
                 span { b { "It was " (said(outcome)) } small { (prose(self.visit, &means)) } }
             } }
         } };
-        Some(decision(
-            Form::new::<decisions::ReconcileJob>("Settle", json!({ "job": job.id, "attempt": attempt })).with(choice),
-        ))
+        Some(decision(Form::new::<Settle>("Settle", json!({ "job": job.id, "attempt": attempt })).with(choice)))
     }
 
     /// The button that sends this job's kept files again, if that is possible.
@@ -199,6 +198,12 @@ pub(super) fn scope_lines(job: &JobSummary) -> impl Iterator<Item = String> {
 fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
     let (shown, all) = (page.job, page.destinations);
     let parameters = html! { label { "Parameters" textarea name="scope" rows="3" { (scope_lines(shown).collect::<Vec<_>>().join("\n")) } small { "name=value, one a line." } } };
+    let cannot_upload = optional(
+        "cannot_upload",
+        "text",
+        label(Input::CannotUpload),
+        "Needed only if one might. If you are wrong, the partner may get the file twice.",
+    );
     Some(match *action {
         Action::Look(job) if is_held => Form::new::<partners::SearchDestination>("Look at the partner", json!({ "job": job.id, "destination": shown.destination })),
         Action::Look(job) => Form::new::<job_changes::RequestLook>("Look at the partner", json!({ "job": job.id })),
@@ -206,17 +211,18 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
         Action::Dismiss(job) => dismiss(job.id),
         Action::Approve { job, checksum: None, .. } => Form::new::<holds::ApproveJob>("Approve", json!({ "job": job.id })).reason(),
         Action::Approve { job, checksum: Some(ref checksum), by_second_person } => kept_files::approval(page.visit, shown, job.id, checksum, by_second_person),
-        Action::ReleaseTurn(job) => Form::new::<holds::ReleaseTurn>(GIVE_UP, json!({ "job": job.id })).reason(),
+        Action::ReleaseTurn(job) => Form::new::<GiveUp>(GIVE_UP, json!({ "job": job.id, "anyway": true })).reason(),
         // An approver can only refuse, and the rows are then held.
         Action::GiveUp { job, .. } if shown.awaits_approval && !page.visit.caller.grants.allow(AccessRole::Operator, page.visit.tenant) => super::rows::give_up(job.id, false).titled("Refuse"),
         Action::GiveUp { job, has_rows } => super::rows::give_up(job.id, has_rows),
-        Action::ReleaseRows { job, destination } => super::rows::release_of_job(destination, job.id, false),
+        Action::Retry(job) if shown.pieces.is_some() => Form::new::<Retry>(RETRY, json!({ "job": job.id })).reason().with(cannot_upload),
+        Action::Retry(job) => Form::new::<Retry>(RETRY, json!({ "job": job.id })).reason(),
+        Action::ReleaseRows { job, .. } | Action::ReleaseRefusedRows { job, .. } => Form::new::<Retry>("Retry the refused rows", json!({ "job": job.id })).reason(),
         Action::RunNow { destination, .. } => Form::new::<periods::RunNow>("Run now", json!({ "destination": destination }))
             .means("This sends the next file now, with all rows that are due."),
         Action::ListOwedRows { destination, .. } => super::rows::owed(destination),
         Action::Adopt(job) => Form::new::<replacements::AdoptFile>("Adopt the file", json!({ "job": job.id })).reason(),
         Action::Resend(job) => kept_files::resend(json!({ "job": job.id }), shown.kept_files.len() > 1),
-        Action::ReleaseRefusedRows { job, destination } => super::rows::release_of_job(destination, job.id, true),
         Action::StartNow { job, version } => Form::new::<job_changes::EditJob>("Start now", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "start_now": true })),
         Action::Edit { job, version } => Form::new::<job_changes::EditJob>("Change the job", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "scope": {} }))
             .with(parameters)
@@ -230,19 +236,22 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
                 form.with(optional("delivery_key", "text", "Delivery key", "Without it, one is made."))
             }
         }
-        Action::EnableDestination { destination, .. } => Form::new::<destinations::EnableDestination>("Resume", json!({ "destination": destination })).reason(),
-        Action::ResumeDestination { destination, .. } => Form::new::<destinations::ResumeDestination>("Resume", json!({ "destination": destination, "keep_disabled": true })),
+        Action::EnableDestination { destination, .. } => Form::new::<Resume>("Resume", json!({ "destination": destination })).reason(),
+        Action::ResumeDestination { destination, .. } => Form::new::<Resume>("Resume", json!({ "destination": destination })),
         Action::Reconcile { job, attempt, outcome } => {
-            decision(Form::new::<decisions::ReconcileJob>(&format!("Settle as {}", said(outcome)), json!({ "job": job.id, "attempt": attempt, "outcome": outcome })))
+            decision(Form::new::<Settle>(&format!("Settle as {}", said(outcome)), json!({ "job": job.id, "attempt": attempt, "outcome": outcome })))
         }
         Action::Correct { job, attempt, to } => {
-            let tag = job_tag(shown.version, if to == Outcome::Completed { "Failed" } else { "Completed" });
-            decision(Form::new::<decisions::CorrectJob>(&format!("Settle as {}", said(to)), json!({ "job": job.id, "attempt": attempt, "to": to, "if_match": tag })))
+            decision(Form::new::<Settle>(&format!("Settle as {}", said(to)), json!({ "job": job.id, "attempt": attempt, "outcome": to, "anyway": true })))
         }
-        Action::Replace { job, file_removed, is_unknown } => Form::new::<replacements::ReplaceJob>(if is_unknown { "Resend anyway" } else { RETRY }, json!({ "job": job.id })).reason().with(html! {
+        Action::Replace { job, file_removed, is_unknown } => if is_unknown {
+            Form::new::<Resend>("Resend anyway", json!({ "job": job.id, "anyway": true }))
+        } else {
+            Form::new::<Retry>(RETRY, json!({ "job": job.id }))
+        }.reason().with(html! {
             label.check { input type="checkbox" name="file_removed" required[file_removed]; (label(Input::FileRemoved)) }
             @if page.can_build_anew() { label.check { input type="checkbox" name="build_anew"; "Build the file anew with today's data, in place of the kept one" } }
-            (optional("cannot_upload", "text", label(Input::CannotUpload), "Needed only if one might. If you are wrong, the partner may get the file twice."))
+            (cannot_upload)
             (optional("overwrite_agreement", "text", label(Input::OverwriteAgreement), "Where it is written down. Without it, nothing is overwritten."))
         }),
         Action::Show(_) | Action::Explain(_) | Action::Watch(_) | Action::Create { .. } | Action::ListJobs { .. } | Action::ListDestinations { .. }
@@ -252,7 +261,5 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
 
 /// Gives up a missing file, or a delivery of which nothing can leave, blocks or is owed. It only has to close the problem.
 pub(super) fn dismiss(id: uuid::Uuid) -> Form {
-    Form::new::<owed::DismissJobs>(GIVE_UP, json!({ "jobs": [id] }))
-        .means("Nothing is sent for this file, and it no longer needs a person.")
-        .reason()
+    Form::new::<GiveUp>(GIVE_UP, json!({ "job": id })).reason()
 }

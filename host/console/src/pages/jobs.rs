@@ -5,8 +5,8 @@ use serde_json::json;
 use waybill_api::requests::bulk::CancelJobs;
 use waybill_api::requests::destinations::ListDestinations;
 use waybill_api::requests::fields::Words;
-use waybill_api::requests::holds::GiveUpJob;
 use waybill_api::requests::job_reads::ListJobs;
+use waybill_api::verbs::GiveUp;
 use waybill_operations::OperationError;
 use waybill_operations::destinations::DestinationSummary;
 use waybill_operations::explain::PartnerAnswer;
@@ -44,7 +44,7 @@ fn bulk_actions() -> Vec<BulkAction> {
             field: "previewed",
         },
         BulkAction {
-            form: Form::new::<GiveUpJob>("Give up", json!({}))
+            form: Form::new::<GiveUp>("Give up", json!({}))
                 .means("No file of these deliveries leaves any more. A job that owes rows is left as it is: give it up on its page.")
                 .reason(),
             field: "each_job",

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 use waybill_api::requests::holds::ApproveJob;
 use waybill_api::requests::kept_files::{DownloadKeptFile, PreviewKeptFile, RemoveKeptFile};
-use waybill_api::requests::resends::ResendJob;
+use waybill_api::verbs::Resend;
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::jobs::kept::{Comparison, KeptFileSummary, Previews, caption};
 use waybill_operations::row_words::amounts;
@@ -96,10 +96,10 @@ pub(super) fn approval(
 /// The form of a resend. Only a single file can get another name.
 pub(super) fn resend(known: Value, is_set: bool) -> Form {
     if is_set {
-        return Form::new::<ResendJob>("Resend all", known).reason().with(super::rows::anyway());
+        return Form::new::<Resend>("Resend all", known).reason().with(super::rows::anyway());
     }
     let name = optional("name", "text", "Another name", "Without it, the file has its first name, which must be free.");
-    Form::new::<ResendJob>("Resend", known).reason().with(name).with(super::rows::anyway())
+    Form::new::<Resend>("Resend", known).reason().with(name).with(super::rows::anyway())
 }
 
 /// What a preview shows before the first lines: the total, and the rows from which the file was built.
@@ -158,7 +158,7 @@ fn table(visit: &Visit<'_>, job: &JobSummary) -> Markup {
         let buttons = html! { @if file.removed_at.is_none() { div.buttons {
             @if visit.may::<PreviewKeptFile>() { (preview("Preview", json!({ "job": job.job, "file": file.name, "lines": PREVIEWED_LINES })).button(visit)) }
             (downloads(visit, job, file))
-            @if file.state == "Completed" && visit.may::<ResendJob>() {
+            @if file.state == "Completed" && visit.may::<Resend>() {
                 (resend(json!({ "job": job.job, "file": file.name }), false).means(&means).button(visit))
             }
         } } };

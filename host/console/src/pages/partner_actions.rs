@@ -2,10 +2,11 @@
 
 use maud::{Markup, html};
 use serde_json::{Value, json};
-use waybill_api::requests::destinations::{PauseDestination, ResumeDestination, RetireDestination};
+use waybill_api::requests::destinations::{PauseDestination, RetireDestination};
 use waybill_api::requests::partners::{CheckServer, PreviewFile};
 use waybill_api::requests::periods::RunNow;
 use waybill_api::requests::schedules::ScheduleSummary;
+use waybill_api::verbs::Resume;
 use waybill_operations::OperationError;
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::destinations::{DISABLED, RETIRED};
@@ -65,7 +66,8 @@ pub(super) fn remedies(visit: &Visit<'_>, profile: &DestinationProfile) -> Marku
     } else {
         "Its waiting jobs are tried at once."
     };
-    let resume = Form::new::<ResumeDestination>("Resume", known(profile)).means(means).reason();
+    let resume = Form::new::<Resume>("Resume", known(profile)).means(means).reason();
+    let resume = resume.with(html! { @if profile.summary.next.is_some() { (super::rows::anyway()) } });
     html! { (check(visit, profile)) @if profile.summary.status != "query fails" { (resume.button(visit)) } }
 }
 

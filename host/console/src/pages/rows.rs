@@ -3,9 +3,9 @@
 use maud::{Markup, html};
 use serde_json::json;
 use uuid::Uuid;
-use waybill_api::requests::holds::GiveUpJob;
 use waybill_api::requests::owed_rows::{BalanceRows, DecideBalancedRows, ListOwedRows, LookUpRows};
-use waybill_api::requests::rows::{ConfirmRows, FindRow, ReleaseRows, SkipRows};
+use waybill_api::requests::rows::{FindRow, ReleaseRows, SkipRows};
+use waybill_api::verbs::{GiveUp, Resume};
 use waybill_operations::OperationError;
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::rows::{FoundRow, RowEvent, RowState};
@@ -93,16 +93,17 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
         ))
         .reason()
         .with(dry_run());
-    let confirm = Form::new::<ConfirmRows>("Confirm the record", known())
-        .means(
-            "You state that the record lacks no row that has left. Every row that it lacks leaves with the next file.",
-        )
-        .reason()
-        .with(anyway());
+    let confirm = Form::new::<Resume>(
+        "Confirm the record",
+        json!({ "destination": profile.summary.destination, "rows_complete": true }),
+    )
+    .means("You state that the record lacks no row that has left. Every row that it lacks leaves with the next file.")
+    .reason()
+    .with(anyway());
     let confirm = match profile.rows_question().filter(|_| profile.rows_wait.is_some_and(RowsWait::is_question)) {
-        Some(question) => Form::new::<ConfirmRows>("Answer the question", known())
+        Some(question) => Form::new::<Resume>("Answer the question", known())
             .means(&waybill_operations::words::without_commands(&question))
-            .with(choice("answer", "Answer", &[("yes", "Yes"), ("no", "No")]))
+            .with(choice("answer", "Answer", &[("yes", "Yes: keep the ledger"), ("no", "No: begin a new ledger")]))
             .reason(),
         None => confirm,
     };
@@ -140,15 +141,6 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
     html! { @if !profile.keyed_queries.is_empty() { (card("Record of rows", &body)) } }
 }
 
-/// The form that releases the rows of a job or only those which the partner has refused.
-pub(super) fn release_of_job(destination: Uuid, job: Uuid, refused: bool) -> Form {
-    let known = json!({ "destination": destination, "job": job, "refused": refused });
-    Form::new::<ReleaseRows>(if refused { "Retry the refused rows" } else { "Retry its rows" }, known)
-        .reason()
-        .means("They go into the next file, so correct their data first.")
-        .with(html! { @if !refused { (anyway()) } })
-}
-
 pub(super) fn owed(destination: Uuid) -> Form {
     Form::new::<ListOwedRows>("List the owed rows", json!({ "destination": destination })).sent_on_opening()
 }
@@ -159,10 +151,10 @@ pub(super) fn give_up(job: Uuid, has_rows: bool) -> Form {
         ("written_off", "are written off, and go into no file"),
         ("held", "are held until their values change"),
     ];
-    Form::new::<GiveUpJob>("Give up", json!({ "job": job }))
+    Form::new::<GiveUp>("Give up", json!({ "job": job }))
         .means("No file of this delivery leaves any more, and later jobs no longer wait for it.")
         .reason()
-        .with(html! { @if has_rows { (choice("rows", "Its rows", &decisions)) (dry_run()) } })
+        .with(html! { @if has_rows { (choice("rows", "Its rows", &decisions)) } })
 }
 
 pub(super) fn anyway() -> Markup {

@@ -122,6 +122,7 @@ pub fn place_of(visit: &Visit<'_>, action: &Action) -> (String, &'static str) {
         | Action::Approve { job, .. }
         | Action::ReleaseTurn(job)
         | Action::Adopt(job)
+        | Action::Retry(job)
         | Action::Resend(job)
         | Action::ReleaseRefusedRows { job, .. }
         | Action::StartNow { job, .. }

@@ -30,6 +30,16 @@ impl JobRecord {
     }
 
     pub(super) async fn record_sources(&self, seen: &SeenSources, is_built: bool) -> Result<(), AttemptEnd> {
+        if let Some((query, why)) = seen.refused_login.as_ref().filter(|_| !is_built) {
+            let noted = waybill_store::shared_waits::note_refused_source(
+                &self.pool,
+                self.destination,
+                query,
+                &seen.version,
+                why,
+            );
+            noted.await.map_err(|error| end(&error.into()))?;
+        }
         let taken = self.taken_rows.get();
         let wait = taken.and_then(TakenRows::wait).or(seen.lacks_period.then_some(RowsError::Behind));
         let notes = source_notes(seen, taken.map(TakenRows::filter));

@@ -47,6 +47,10 @@ pub async fn tie(pool: &Pool, request: TieRequest<'_>) -> Result<(Uuid, String),
         TieOutcome::SeveralParts => {
             ("SeveralParts", "Several of its parts are not tied. Name one with `--part` (in the API, `part`).")
         }
+        TieOutcome::NotInFile => (
+            "NotInFile",
+            "This part does not show which row of that job's file it refuses. If you know, record it with `waybill answer add --job JOB --refused KEY`, and then dismiss this answer.",
+        ),
         TieOutcome::OtherDestination => ("OtherDestination", "The job goes to another destination."),
         TieOutcome::NotSentBefore => {
             ("NotSentBefore", "That job's file cannot have been at the partner when the answer was seen.")

@@ -37,7 +37,7 @@ const ADVICE: [(&str, &str); 19] = [
     ),
     (
         "answer_needs_person",
-        "These files of partners have notices, or may be refusals that cannot be read or are tied to no job. `waybill answer show` gives the reasons, and how to tie or dismiss one.",
+        "These files of partners have notices, were read differently by a changed reader, or may be refusals that cannot be read or are tied to no job. `waybill answer show` gives the reasons, and how to tie or dismiss one.",
     ),
     ("answers_not_fetched", "A refusal may go unseen until this is fixed. Then try again with `waybill answer fetch`."),
     (
@@ -48,7 +48,7 @@ const ADVICE: [(&str, &str); 19] = [
     ("serial_held", "After a restore, state the last number with `waybill partner serial --last`."),
     (
         "rows_held",
-        "The record may lack these rows, so the destination's jobs wait. Get their keys from the partner, add them with `waybill row skip DESTINATION --keys FILE`, then run `waybill partner resume DESTINATION --rows-complete --reason WORDS`.",
+        "The record may lack these rows, so the destination's jobs wait. Get the keys of the sent rows from the partner, and add those of the rows that you wrote off, which `waybill partner show` counts. Record them with `waybill row skip DESTINATION --keys FILE`, then run `waybill partner resume DESTINATION --rows-complete --reason WORDS`.",
     ),
     (
         "standing_order_held",

@@ -28,7 +28,7 @@ pub(super) const CONCERNS: [(&str, &str); 8] = [
     ),
     (
         "source_behind",
-        "Newer rows cannot leave, and jobs for later periods wait. Mend the replication, or read from the primary. The finding ends with the next build.",
+        "Newer rows cannot be sent while the replication is behind. Fix it, unless the finding names another remedy. The finding ends with the next build.",
     ),
     (
         "query_fails",

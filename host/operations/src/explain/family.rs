@@ -169,6 +169,11 @@ impl Family {
         self.standings.of(job.id)
     }
 
+    /// The same without the other files of its set.
+    pub fn standing_of_file(&self, job: &Job) -> Option<&Standing> {
+        self.standings.of_file(job.id)
+    }
+
     /// The file that the newest look of any job of the key found under this job's final name.
     pub fn seen_file(&self, job: &Job) -> Option<SeenFile> {
         let mut events: Vec<&AttemptEvent> = self.events.values().flatten().collect();

@@ -11,6 +11,7 @@
 //! - `kept_file`: approvals and resends; `file_set`: a delivery with several files; `pieces`: a run;
 //!   `rows`: a query with a `row_key`
 //! - `partly_accepted`: a file of which the partner has refused some rows
+//! - `verb_facts`: what the plan of a verb needs to know
 //! - `step`: a possible step, with its condition and consequence; `plain_text`: the layout for a terminal
 //!
 //! Only the `async` functions read from the database; the rest is pure.
@@ -47,6 +48,7 @@ mod status_text;
 mod step;
 mod timeline;
 mod trigger;
+mod verb_facts;
 
 use std::time::Duration;
 
@@ -68,6 +70,7 @@ pub use status_text::cancellation;
 pub use step::{Condition, Consequence, OfferedStep, Step};
 use time::OffsetDateTime;
 pub use timeline::Line;
+pub use verb_facts::Reach;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::{Conditions, WaitReason};

@@ -226,7 +226,12 @@ impl PartnerAnswer {
         });
         // A refusal stays in the events, also when the partner has accepted rows since.
         let is_partly_accepted = read.as_ref().is_some_and(|read| read.kind == AnswerKind::PartlyAccepted);
-        match Self::of(job, events) {
+        let is_replaced = |recorded: &Self| {
+            standing.is_some_and(|one| one.was_read_differently)
+                && !recorded.read_by_plugin
+                && recorded.kind != AnswerKind::Received
+        };
+        match Self::of(job, events).filter(|recorded| !is_replaced(recorded)) {
             Some(recorded) if recorded.kind == AnswerKind::Refused && is_partly_accepted => read,
             Some(recorded) if recorded.kind.is_against() => Some(recorded),
             recorded => read.or(recorded),

@@ -129,7 +129,13 @@ pub(super) fn tell_run(record: &Record, mut story: Story) -> Story {
         let advice = format!("See what {} needs.", bounded(&piece.delivery_key, NAME));
         let step = Step::new(Action::Explain(JobRef { tenant: job.tenant, id: piece.job }), &advice);
         let (action, command) = (step.action.clone(), step.command());
-        story.recommended.get_or_insert(Recommendation { advice, action, command, is_first_sending: false });
+        story.recommended.get_or_insert(Recommendation {
+            advice,
+            action,
+            command,
+            request: None,
+            is_first_sending: false,
+        });
         story.next.insert(0, step.into());
     }
     story

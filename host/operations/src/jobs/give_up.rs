@@ -6,9 +6,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
+use waybill_rules::verbs::{Delivery, Obstacle, Refusal};
 use waybill_store::answers::summaries::Standing;
 use waybill_store::order::{self, TurnRelease};
-use waybill_store::owed::problems::{self, FileState};
+use waybill_store::owed::problems::{self, DismissalOutcome, FileState};
 use waybill_store::rows::decisions::{self, RowsDecision};
 use waybill_store::rows::of_job::FateOfRows;
 use waybill_store::rows::owed::WhyOwed;
@@ -19,8 +20,9 @@ use super::held::require_released;
 use super::read::{find, record};
 use crate::action::{Action, Input, JobRef};
 use crate::error::{OperationError, RefusalKind};
-use crate::explain::{DeliveryState, Record};
+use crate::explain::{DeliveryState, Reach, Record};
 use crate::message::Message;
+use crate::verbs::wording;
 use crate::words::counted;
 
 /// How long it waits for a running job to stop, or for the rest of a set to end.
@@ -51,9 +53,14 @@ pub async fn undecided_rows(pool: &Pool, job: &Job) -> Result<Option<Message>, O
         return Ok(None);
     }
     let found = record(pool, job.into()).await?;
-    Ok(found
-        .has_undecided_rows()
-        .then(|| question(&found).text(" Decide with: ").action(Action::GiveUp { job: job.into(), has_rows: true })))
+    let facts = Box::pin(found.facts(pool, Reach::OwnFiles)).await?;
+    Ok((found.has_undecided_rows() || is_about_refusals(&found, &facts)).then(|| {
+        question(&found, &facts).text(" Decide with: ").action(Action::GiveUp { job: job.into(), has_rows: true })
+    }))
+}
+
+fn is_about_refusals(found: &Record, facts: &Delivery) -> bool {
+    found.job.status == Status::Completed && !facts.refused().is_empty()
 }
 
 /// Returns what was decided, and the sentences that say so.
@@ -79,12 +86,16 @@ pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Res
     }
     // The rows of a resend that has not left are those of the first copy, and stay as they are.
     let has_own_rows = conditions.resends.is_none() || found.job.status == Status::Completed;
+    let facts = Box::pin(found.facts(pool, Reach::OwnFiles)).await?;
     let asked = request.rows.or((!request.is_operator).then_some(RowsDecision::Held));
-    let decision =
-        checked_decision(&found, if has_own_rows { asked } else { Some(RowsDecision::Owed) })?.filter(|_| has_own_rows);
-    let given_up = GivenUp { job, dry_run: request.dry_run, decision, rows: rows_at_stake(&found) };
-    let mut effect = decision.map(|decision| effect(&found, decision)).unwrap_or_default();
-    if decision.is_some() && conditions.set.is_some_and(|set| set.has_begun) && found.job.status != Status::Completed {
+    let decision = checked_decision(&found, &facts, if has_own_rows { asked } else { Some(RowsDecision::Owed) })?
+        .filter(|_| has_own_rows);
+    let given_up = GivenUp { job, dry_run: request.dry_run, decision, rows: facts.at_stake().count };
+    let mut effect = decision.map(|decision| effect(&found, &facts, decision)).unwrap_or_default();
+    if decision.is_some()
+        && conditions.set.as_ref().is_some_and(|set| set.has_begun)
+        && found.job.status != Status::Completed
+    {
         effect += " The rows in the set's files that did arrive count as sent. If the partner discards a partial set, let them leave again too, with `waybill row resend --job`.";
     }
     if let Some(pieces) = pieces {
@@ -95,13 +106,21 @@ pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Res
         return Ok((given_up, format!("Nothing was changed. This would give the delivery up.{effect}")));
     }
     let (by, reason) = (&request.cancel.by, request.cancel.reason.as_deref().unwrap_or_default());
+    if is_about_refusals(&found, &facts) {
+        let problem = JobRef {
+            id: conditions.set.as_ref().and_then(|set| set.files.last()).map_or(job.id, |own| own.job),
+            ..job
+        };
+        write_off_refusals(pool, problem, &found, &facts, (by, reason)).await?;
+        return Ok((given_up, format!("Its file stays delivered.{effect}")));
+    }
     decisions::hold_rows_of(pool, job.id, decision.is_some_and(|decision| decision != RowsDecision::Owed)).await?;
     let ended = Box::pin(end(pool, job, &request.cancel)).await;
     if matches!(&ended, Err(OperationError::Refused(refusal)) if refusal.kind == RefusalKind::Conflict) {
         decisions::hold_rows_of(pool, job.id, false).await?;
     }
     ended?;
-    if let Some(decision) = decision.filter(|_| found.release_of_refused().is_none()) {
+    if let Some(decision) = decision {
         let only_stuck = found.state_with_rows() == Some(FileState::RowsOwed);
         while decisions::decide_rows_of(pool, job.id, decision, only_stuck, by, reason).await? {}
     }
@@ -117,8 +136,40 @@ pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Res
     Ok((given_up, format!("{first}{turn}{effect}")))
 }
 
+/// Refused rows count as sent, so closing their problem writes them off. `problem` is the job of the whole delivery.
+async fn write_off_refusals(
+    pool: &Pool,
+    problem: JobRef,
+    found: &Record,
+    facts: &Delivery,
+    (by, reason): (&str, &str),
+) -> Result<(), OperationError> {
+    if !matches!(found.state_with_rows(), Some(FileState::Contradicted | FileState::RowsRefused)) {
+        let text = "Nothing was changed, because the refusal is not the delivery's open problem yet. Repeat this in a moment, or once the rest of its set has arrived.";
+        return Err(OperationError::try_again("Busy", Message::new(text)));
+    }
+    for file in facts.files().filter(|file| !file.rows.refused.is_empty()) {
+        decisions::note_refusals_written_off(pool, file.job, file.refusal == Some(Refusal::WholeFile), by, reason)
+            .await?;
+    }
+    // A refused file hides the refused rows of another, whose problem opens when its own is closed.
+    let has_both = found.state_with_rows() == Some(FileState::Contradicted)
+        && facts.files().any(|file| file.refusal == Some(Refusal::SomeRows));
+    for _ in 0..=usize::from(has_both) {
+        let done = problems::dismiss(pool, problem.tenant, problem.id, by, reason).await?;
+        if let (DismissalOutcome::AnotherJob, Some(other)) = (done.outcome, done.found_job) {
+            problems::dismiss(pool, problem.tenant, other, by, reason).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Refuses what cannot be given up, and a decision that would not do what the person expects.
-fn checked_decision(found: &Record, decision: Option<RowsDecision>) -> Result<Option<RowsDecision>, OperationError> {
+fn checked_decision(
+    found: &Record,
+    facts: &Delivery,
+    decision: Option<RowsDecision>,
+) -> Result<Option<RowsDecision>, OperationError> {
     let refuse = |code, text: &str| {
         Err(OperationError::conflict(code, Message::new(text).see(Action::Explain((&found.job).into()))))
     };
@@ -135,7 +186,10 @@ fn checked_decision(found: &Record, decision: Option<RowsDecision>) -> Result<Op
             "The partner may have this file, so it cannot be given up before its outcome is settled.",
         );
     }
-    let rows = rows_at_stake(found);
+    if facts.has_refused_siblings && found.job.status == Status::Completed {
+        return refuse("RowsOwed", wording::obstacle(Obstacle::RefusedSiblings));
+    }
+    let rows = facts.at_stake().count;
     if found.job.status == Status::Completed && rows == 0 && !found.has_undecided_rows() {
         return refuse(
             "AlreadyDelivered",
@@ -146,14 +200,14 @@ fn checked_decision(found: &Record, decision: Option<RowsDecision>) -> Result<Op
         return Ok(decision.filter(|_| rows > 0));
     }
     let is_known = found.rows.as_ref().is_some_and(|rows| rows.owed.is_known);
-    match (decision, found.release_of_refused()) {
+    match (decision, is_about_refusals(found, facts).then(|| Action::Retry((&found.job).into()))) {
         (None, None) if is_known && rows == 0 => Ok(None),
         (None, _) => Err(OperationError::conflict(
             "RowsOwed",
-            question(found).text(" Say which with ").input(Input::Rows).text("."),
+            question(found, facts).text(" Say which with ").input(Input::Rows).text("."),
         )),
         (Some(RowsDecision::Owed | RowsDecision::Held), Some(release)) => {
-            let text = "Nothing was changed. Refused rows count as sent until they are released: ";
+            let text = "Nothing was changed. Refused rows can only be written off, or sent again with: ";
             Err(OperationError::conflict("RowsRefused", Message::new(text).action(release)))
         }
         (Some(RowsDecision::WrittenOff | RowsDecision::Held), None) if !is_known && rows == 0 => refuse(
@@ -172,36 +226,18 @@ fn checked_decision(found: &Record, decision: Option<RowsDecision>) -> Result<Op
     }
 }
 
-fn rows_at_stake(found: &Record) -> u64 {
-    let Some(rows) = &found.rows else { return 0 };
-    let taken = rows.queries.iter().filter(|one| one.is_complete).map(|one| one.taken).sum();
-    let counts =
-        rows.owed.counts.iter().filter(|(why, _)| why.needs_person() || rows.owed.state != Some(FileState::RowsOwed));
-    let surplus = if rows.owed.state == Some(FileState::RowsOwed) { 0 } else { rows.owed.surplus };
-    let owed = counts.map(|(_, count)| count).sum::<u64>().saturating_sub(surplus) + rows.owed.dropped;
-    match found.release_of_refused() {
-        Some(Action::ReleaseRows { .. }) => taken,
-        Some(_) => found
-            .family
-            .standing(&found.job)
-            .map_or(0, |standing| standing.refused_rows.saturating_sub(standing.released_rows)),
-        None if rows.fate == FateOfRows::Pending => owed + taken,
-        None => owed,
+fn subject(found: &Record, facts: &Delivery) -> String {
+    let rows = facts.at_stake();
+    if rows.is_empty() && !found.rows.as_ref().is_some_and(|rows| rows.owed.is_known) {
+        return "the rows that are due".to_owned();
     }
+    counted(rows.count, if is_about_refusals(found, facts) { "refused row" } else { "row" }) + &wording::sums(&rows)
 }
 
-fn subject(found: &Record) -> String {
-    match rows_at_stake(found) {
-        0 if !found.rows.as_ref().is_some_and(|rows| rows.owed.is_known) => "the rows that are due".to_owned(),
-        rows if found.release_of_refused().is_some() => counted(rows, "refused row"),
-        rows => counted(rows, "row"),
-    }
-}
-
-fn question(found: &Record) -> Message {
+fn question(found: &Record, facts: &Delivery) -> Message {
     Message::new(format!(
         "Nothing was changed. Is the partner still owed {}? Rows that are `owed` go into the next file. Rows that are `written-off` go into none, as when they were paid by hand. Rows that are `held` wait until their values change.{}",
-        subject(found),
+        subject(found, facts),
         unexplained(found.family.standing(&found.job).as_ref())
     ))
 }
@@ -215,12 +251,15 @@ pub fn unexplained(standing: Option<&Standing>) -> &'static str {
     }
 }
 
-fn effect(found: &Record, decision: RowsDecision) -> String {
+fn effect(found: &Record, facts: &Delivery, decision: RowsDecision) -> String {
     let owed = found.rows.as_ref().map(|rows| rows.owed.clone()).unwrap_or_default();
-    let rows = subject(found);
+    let rows = subject(found, facts);
     let mut text = match decision {
         RowsDecision::Owed => return format!(" Still owed, for the next file whose query returns them: {rows}."),
         RowsDecision::WrittenOff => format!(" Written off, and put into no later file: {rows}."),
+        RowsDecision::Held if found.waits_for_a_person() => {
+            format!(" Held until an operator retries the file, or their values change: {rows}.")
+        }
         RowsDecision::Held => {
             format!(" Held until their values change, or a person says that they are owed or written off: {rows}.")
         }
@@ -229,7 +268,7 @@ fn effect(found: &Record, decision: RowsDecision) -> String {
         text += " Some are in a later file, which may have left already.";
     }
     let taken: u64 = found.rows.iter().flat_map(|rows| &rows.queries).map(|one| one.taken).sum();
-    if found.job.status != Status::Completed && taken > rows_at_stake(found) {
+    if found.job.status != Status::Completed && taken > facts.at_stake().count {
         text += " Its other rows are not affected, and may have arrived in later files.";
     }
     if owed.surplus > 0 {

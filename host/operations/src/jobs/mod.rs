@@ -38,7 +38,7 @@ pub use read::{JobList, JobQuery, JobSummary, find, list, list_by_id, record, sh
 pub use receipt::receipt;
 pub use reconcile::{reconcile, reconciliation_consequence};
 pub use replace::{ReplaceRequest, Replacement, replace};
-pub use resend::{CreatedResend, ResendRequest, resend};
+pub use resend::{CreatedResend, ResendRequest, file_of, prepare_resend, require_resendable, resend};
 pub use run_now::{RunNowAnswer, RunNowRequest, run_now};
 pub use unsent::{BulkReplacement, BulkRequest, replace_unsent};
 pub use upload::{SentFile, create_with_file};

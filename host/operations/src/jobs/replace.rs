@@ -34,6 +34,8 @@ pub struct ReplaceRequest {
     pub only_if_settled: bool,
     /// Build the file anew, although the first one is kept.
     pub build_anew: bool,
+    /// Refuse as the request would, but create nothing.
+    pub dry_run: bool,
 }
 
 #[derive(Debug)]
@@ -141,6 +143,23 @@ async fn create(
     let (id, delivery_key) = (Uuid::now_v7(), job.delivery_key.clone());
     let sentence =
         consequence(id, &delivery_key, request.overwrite_agreement.as_deref(), family.adopted_file().is_some());
+    if request.dry_run {
+        let first = family.original(job);
+        let refused = if !family.is_replaceable(first) {
+            ReplacementRefused::NotReplaceable { status: first.status, failure_reason: first.failure_reason }
+        } else if family.holder(first.id).is_some() {
+            ReplacementRefused::SlotTaken
+        } else {
+            if request.cannot_upload.is_none() && !open_attempts.is_empty() {
+                notes.push(format!(
+                    "It needs your statement, with --cannot-upload, that these can no longer upload:\n{}",
+                    listed(&open_attempts)
+                ));
+            }
+            return Ok(Replacement { id, original: original.id, delivery_key, open_attempts, notes, sentence });
+        };
+        return Err(refusal(pool, job, original, &refused).await?);
+    }
     let new = NewReplacement {
         id,
         tenant: job.tenant,

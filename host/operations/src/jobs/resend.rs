@@ -44,12 +44,8 @@ pub struct CreatedResend {
     pub checksum_to_approve: Option<String>,
 }
 
-/// Returns the resend, and what it will do in sentences.
-pub async fn resend(
-    pool: &Pool,
-    job: JobRef,
-    request: ResendRequest,
-) -> Result<(CreatedResend, String), OperationError> {
+/// Refuses what can be known in advance. Returns the resend that would be created.
+pub async fn prepare_resend(pool: &Pool, job: JobRef, request: ResendRequest) -> Result<NewResend, OperationError> {
     let asked = find(pool, job).await?;
     let job = match &request.file {
         Some(name) => file_of(pool, &asked, name).await?,
@@ -77,12 +73,38 @@ pub async fn resend(
         );
         return Err(OperationError::conflict("PartlyAccepted", Message::new(text).input(Input::Anyway).text(".")));
     }
-    let new = NewResend { id: Uuid::now_v7(), of: job.id, by: request.by, reason: request.reason, name, whole_set };
+    Ok(NewResend { id: Uuid::now_v7(), of: job.id, by: request.by, reason: request.reason, name, whole_set })
+}
+
+/// What a dry run can tell of the database's answer.
+pub async fn require_resendable(pool: &Pool, job: JobRef) -> Result<(), OperationError> {
+    let delivery = super::read::record(pool, job).await?.delivery();
+    if delivery.state != crate::explain::DeliveryState::Delivered {
+        return require_created(ResendOutcome::NotDelivered, job);
+    }
+    let conditions = store::job_conditions(pool, delivery.job).await?;
+    let is_kept =
+        conditions.kept.map(|kept| kept.content).or(conditions.upload).is_some_and(|content| !content.removed);
+    require_created(if is_kept { ResendOutcome::Created } else { ResendOutcome::NotKept }, job)
+}
+
+/// Returns the resend, and what it will do in sentences.
+pub async fn resend(
+    pool: &Pool,
+    job: JobRef,
+    request: ResendRequest,
+) -> Result<(CreatedResend, String), OperationError> {
+    let new = prepare_resend(pool, job, request).await?;
     let written = kept_files::create_resend(pool, &new).await;
-    let (outcome, about) = written.map_err(|error| OperationError::of_write(error, Action::Explain((&job).into())))?;
-    let about = JobRef { tenant: job.tenant, id: about };
+    let (outcome, id) =
+        written.map_err(|error| OperationError::of_write(error, Action::Explain(JobRef { id: new.of, ..job })))?;
+    require_created(outcome, JobRef { id, ..job })?;
+    describe(pool, JobRef { id, ..job }).await
+}
+
+fn require_created(outcome: ResendOutcome, about: JobRef) -> Result<(), OperationError> {
     let (code, text) = match outcome {
-        ResendOutcome::Created => return describe(pool, about).await,
+        ResendOutcome::Created => return Ok(()),
         ResendOutcome::NotDelivered => (
             "NotDelivered",
             "Only a file that is recorded as delivered can be sent again, so nothing was created. Retry a file that did not arrive, and \
@@ -91,7 +113,7 @@ pub async fn resend(
         ResendOutcome::NotKept => (
             "NotKept",
             "The file is not kept, so the same bytes cannot be sent again. Nothing was created. A new job builds the file \
-             anew. To keep future files, set `keep_files` under [destination.rules].",
+             anew. If each row is sent once, first run `waybill row resend --job JOB`. To keep future files, set `keep_files` under [destination.rules].",
         ),
         ResendOutcome::Outdated => (
             "Outdated",
@@ -106,7 +128,7 @@ pub async fn resend(
 }
 
 /// Finds the job that sends the file with this name, in the set of `job` or as `job` itself.
-pub(super) async fn file_of(pool: &Pool, job: &Job, name: &str) -> Result<Job, OperationError> {
+pub async fn file_of(pool: &Pool, job: &Job, name: &str) -> Result<Job, OperationError> {
     let files = files_of(job.id, &store::job_conditions(pool, job.id).await?);
     let mut matching: Vec<_> = files.iter().filter(|(_, own)| own == name).collect();
     if matching.is_empty() {

@@ -23,7 +23,11 @@ const MOST_OF_A_STATE: u16 = 50;
 pub const CONCERNS: [(&str, &str, &str); 23] = [
     ("unknown_outcomes", "Outcome unknown", "The partner may or may not have this file."),
     ("unclear_answer", "Unclear answer", "This file of the partner counts for no delivery. It may be a refusal."),
-    ("answer_needs_person", "Answer needs a person", "It is tied to no job, or only in part. It may be a refusal."),
+    (
+        "answer_needs_person",
+        "Answer needs a person",
+        "Some of it matches no job, or a changed reader has read it differently. It may be a refusal.",
+    ),
     ("answers_not_fetched", "Answers not fetched", "A refusal may go unseen until this is fixed."),
     ("answer_overdue", "Answer is overdue", "The partner has not decided on this file within the agreed period."),
     ("needs_attention", "Needs attention", "Its jobs wait until somebody fixes it."),

@@ -41,6 +41,10 @@ fn of_readers(change: &Change<'_>, plan: &mut DestinationPlan) {
             format!("{} would no longer be read by {}.", gone.name.as_str(), gone.reader),
         );
     }
+    if before.first().zip(after.first()).is_some_and(|(before, after)| before.digest != after.digest) {
+        let sentence = "The kept answers would be read again, and each difference would need a person.";
+        plan.say(Level::Note, "answers_read_again", sentence.to_owned());
+    }
     if !before.is_empty() && after.len() > before.len() {
         let sentence =
             "The kept answers that no reader could read would be tried again, and their refusals would count.";

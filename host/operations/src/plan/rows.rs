@@ -47,8 +47,8 @@ pub(super) async fn count(
     }
     for (name, old) in withholding(change)? {
         let Some((query, new)) = successor(change, &name) else { continue };
-        let keyed = change.new.destination.version().rows.queries.get(&name);
-        let keeps_record = keyed.is_some_and(|new| new.row_key == old.row_key);
+        let keyed = change.new.destination.version().rows.queries.get(query);
+        let keeps_record = keyed.is_some_and(|new| new.row_key == old.row_key) && (query == name || wait.is_none());
         let search = RepeatSearch {
             destination: &change.new.destination,
             query,

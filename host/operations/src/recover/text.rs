@@ -29,6 +29,10 @@ impl RecoveryPlan {
                  journal turns up. Otherwise ask the partners what else they have got: `waybill database show` lists what waits for that."
             ),
         }];
+        if evidence.written_off_rows > 0 {
+            sentences
+                .push(format!("It restores the write-off or skip of {}.", counted(evidence.written_off_rows, "row")));
+        }
         if !evidence.lost_requests.is_empty() {
             let (requests, disabled) = (evidence.lost_requests.len() as u64, evidence.disabled.len() as u64);
             let disabled = if disabled > 0 {

@@ -19,7 +19,7 @@ use super::records::{records_in_force, unanswered};
 use crate::error::OperationError;
 use crate::message::Message;
 use crate::row_words::{self, money};
-use crate::words::{counted, grouped};
+use crate::words::{bounded, counted, grouped};
 
 const DEFAULT_REACH: Duration = Duration::from_hours(90 * 24);
 const DAILY_WITHIN: Duration = Duration::from_mins(30);
@@ -51,6 +51,7 @@ impl BalancedRows {
             ),
         ];
         let mut lines = vec![self.counts_in_words()];
+        lines.extend(self.queries.iter().flat_map(changed_amounts));
         lines.extend(row_words::owed(&self.owed));
         lines.extend(self.needs_person.then(|| "`waybill row owed` lists them.".to_owned()));
         lines
@@ -59,12 +60,31 @@ impl BalancedRows {
     }
 }
 
+/// These lines have keys, so they are not stored with the balance.
+fn changed_amounts(balanced: &BalancedQuery) -> impl Iterator<Item = String> {
+    let changed = &balanced.changed_amounts;
+    let lines = changed.rows.iter().map(|row| {
+        let now = row.now.as_ref().map_or_else(|| "no amount".to_owned(), |now| money(now, &row.currency));
+        format!(
+            "  {} was sent as {}, and the source now has {now}.",
+            bounded(&row.key.join(", "), 200),
+            money(&row.sent, &row.sent_currency)
+        )
+    });
+    let more = changed.count - changed.rows.len() as u64;
+    lines.chain((more > 0).then(|| format!("  The list leaves out {}.", counted(more, "row"))))
+}
+
 fn query_in_words(balanced: &BalancedQuery) -> String {
     use RowStanding::{Delivered, InDoubt, OnItsWay, Owed, Refused, WrittenOff};
     let count = |standing| {
         let own = || balanced.tallies.iter().filter(|one| one.standing == standing);
         let rows: u64 = own().map(|one| one.rows).sum();
-        let sums: Vec<_> = own().filter_map(|one| Some(money(one.sum.as_ref()?, one.currency.as_ref()?))).collect();
+        let mut sums: Vec<_> = own().filter_map(|one| Some(money(one.sum.as_ref()?, one.currency.as_ref()?))).collect();
+        let unpriced: u64 = own().filter(|one| one.sum.is_none()).map(|one| one.rows).sum();
+        sums.extend(
+            (unpriced > 0 && !sums.is_empty()).then(|| format!("{} without a recorded amount", grouped(unpriced))),
+        );
         let sums = if sums.is_empty() { String::new() } else { format!(" ({})", sums.join(", ")) };
         (rows > 0 || !matches!(standing, InDoubt | Refused))
             .then(|| format!("{} {}{sums}", grouped(rows), row_words::standing(standing)))
@@ -79,10 +99,13 @@ fn query_in_words(balanced: &BalancedQuery) -> String {
         sentences.push(format!("Rows of the query {}: {}.", subject.join(", "), counts.join(", ")));
     }
     let changed: u64 = balanced.tallies.iter().map(|one| one.with_other_values).sum();
+    if let amounts @ 1.. = balanced.changed_amounts.count {
+        sentences.push(format!("The amount of {} has changed since it was sent.", counted(amounts, "row")));
+    }
     if changed > 0 {
         sentences.push(format!(
-            "The source has other values than were recorded for {}. If a key now means another row, release it.",
-            counted(changed, "withheld row")
+            "The source now has other values for {} that will not be sent again. Resend a row only if its key was reused, because the partner gets its whole amount.",
+            counted(changed, "row")
         ));
     }
     sentences

@@ -117,7 +117,10 @@ pub async fn find(
         found.extend(told(record, name, &named, &own, &verdicts));
     }
     found.sort_by_key(|row| row.is_retired);
-    if found.is_empty() && !digests.is_empty() && store::rows::decisions::knows_any(pool, &digests).await? {
+    if found.is_empty()
+        && !digests.is_empty()
+        && store::rows::decisions::unknown(pool, &digests).await?.len() < digests.len()
+    {
         let text = "The row is owed, and no file has carried it. `waybill row owed` says why.";
         return Err(OperationError::not_found("NoSuchRow", Message::new(text)));
     }

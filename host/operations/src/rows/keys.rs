@@ -1,9 +1,8 @@
 //! The keys of rows, as people type them and save them in files.
 
-use std::collections::HashSet;
-
 use ::csv::{ReaderBuilder, StringRecord, Trim};
 use uuid::Uuid;
+use waybill_rows::{NamedKeys, loose_spelling};
 use waybill_source::RowSecret;
 use waybill_store::rows::records::Record;
 
@@ -30,8 +29,22 @@ pub(super) fn digests(record: &Record, keys: &[Key]) -> Vec<Uuid> {
 }
 
 /// The digests of the keys in a file.
-pub fn digests_in_file(record: &Record, text: &str) -> Result<HashSet<Uuid>, OperationError> {
-    Ok(digests(record, &in_file(&record.row_key, text)?).into_iter().collect())
+pub fn digests_in_file(record: &Record, text: &str) -> Result<NamedKeys, OperationError> {
+    let (keys, secret) = (in_file(&record.row_key, text)?, RowSecret::new(&record.secret.0));
+    let loose = keys.iter().map(|key| loose_spelling(&secret, key.iter().map(String::as_str)));
+    Ok(digests(record, &keys).into_iter().zip(loose).collect())
+}
+
+/// The first few of these keys, in quotation marks.
+pub(super) fn quoted(keys: &[Key]) -> String {
+    some_of(keys.iter().map(|key| format!("“{}”", crate::words::bounded(&key.join(", "), 100))))
+}
+
+pub(super) fn some_of(all: impl ExactSizeIterator<Item = String>) -> String {
+    const MOST_NAMED: usize = 10;
+    let more = all.len().saturating_sub(MOST_NAMED);
+    let named = all.take(MOST_NAMED).collect::<Vec<_>>().join(", ");
+    if more == 0 { named } else { format!("{named} and {}", counted(more as u64, "other")) }
 }
 
 /// The keys that were typed or stand in a file, sorted and each once, with their digests.

@@ -16,6 +16,7 @@ pub use find::{FoundRow, RowEvent, RowState, find};
 pub use keys::{MOST_KEY_BYTES, MOST_KEYS, digests_in_file};
 pub(crate) use keys::{SPELLING, named_rows};
 pub use look_up::look_up;
-pub use records::{ConfirmRequest, confirm, record_in_force};
+pub use records::{ConfirmRequest, await_journal, confirm, record_in_force};
 pub use release::{ReleaseRequest, ReleasedRows, release};
 pub use skip::{SkipRequest, SkippedRows, skip};
+pub use waybill_rows::NamedKeys;

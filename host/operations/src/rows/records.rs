@@ -132,3 +132,13 @@ pub(super) fn held() -> OperationError {
     let text = "The database was restored, and nobody has accepted the loss yet. Nothing was recorded. Begin with `waybill database recover`. If a journal is missing, repeat this after `waybill database accept`.";
     OperationError::conflict("HistoryUnknown", Message::new(text))
 }
+
+/// Waits until write-offs are safe from a restore. The result is empty, or a warning that begins with a blank.
+pub async fn await_journal(pool: &Pool) -> Result<&'static str, OperationError> {
+    let is_safe = decisions::await_journal(pool, std::time::Duration::from_secs(15)).await?;
+    Ok(if is_safe {
+        ""
+    } else {
+        " No running host has copied this to its journal yet. Until one does, a restore would forget it."
+    })
+}

@@ -10,17 +10,23 @@ use crate::error::OperationError;
 use crate::explain::copies::unrefused_copy;
 use crate::explain::{AnswerKind, Family};
 use crate::message::Message;
-use crate::standing::{AFTER_A_LOSS, Standings, has_accepted};
+use crate::standing::{AFTER_A_LOSS, Standings, advice_on_differences, has_accepted};
 use crate::words::counted;
 
 /// Returns how many rows of the job's file or set are released, which is at least one, and what was left out.
 pub(super) async fn release(
     pool: &Pool,
     job: JobRef,
+    only_own_file: bool,
     decision: Option<(&str, &str)>,
 ) -> Result<(u64, Vec<String>), OperationError> {
     let (mut released, mut left_out) = (0, Vec::new());
-    for file in Standings::read(pool, &[job.id]).await?.files(job.id) {
+    for file in Standings::read(pool, &[job.id])
+        .await?
+        .files(job.id)
+        .into_iter()
+        .filter(|file| !only_own_file || *file == job.id)
+    {
         let done = decisions::release_refused_rows(pool, job.tenant, file, decision).await?;
         released += done.released;
         left_out.extend(not_released(&done));
@@ -42,6 +48,12 @@ fn not_released(done: &RefusedRows) -> Vec<String> {
         ReleaseOutcome::Disputed => {
             Some("The partner has both refused and accepted a file. Ask them what they have processed.")
         }
+        ReleaseOutcome::ReadDifferently => {
+            Some("A changed reader has read an answer differently. Review and dismiss that answer first.")
+        }
+        ReleaseOutcome::NumberedDifferently => Some(
+            "The setting row_numbers has changed since this file was built, so the partner's numbers may point to the wrong rows. Find the refused rows in the file, resend them by their keys, and give this job up.",
+        ),
         ReleaseOutcome::NotCompleted => Some("A file with refused rows is not recorded as delivered."),
         ReleaseOutcome::BeforeLoss => Some(AFTER_A_LOSS),
         ReleaseOutcome::SendsAll => Some(
@@ -82,6 +94,12 @@ pub(super) async fn require_nothing_accepted(
     anyway: bool,
 ) -> Result<(), OperationError> {
     let standings = Standings::read(pool, &[job.id]).await?;
+    if let Some(advice) = standings.of(job.id).as_ref().and_then(advice_on_differences) {
+        return Err(OperationError::conflict(
+            "ReadDifferently",
+            Message::new(format!("Nothing was released. {advice}")),
+        ));
+    }
     let Some(standing) =
         standings.of_file(job.id).filter(|standing| standing.result == Some(AnswerResult::PartlyAccepted))
     else {

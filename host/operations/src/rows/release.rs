@@ -9,18 +9,16 @@ use waybill_store::Pool;
 use waybill_store::rows::decisions;
 use waybill_store::rows::records::{self, Carrier, Fate, Record};
 
-use super::keys::{self, Key, SPELLING};
+use super::keys::{self, Key, SPELLING, some_of};
 use super::records::{record_in_force, records_in_force};
 use super::refused;
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::message::Message;
-use crate::words::{bounded, counted};
+use crate::words::counted;
 
 /// Builds wait while a statement releases rows, so each has only this many.
 const CHUNK_KEYS: usize = 10_000;
-/// A sentence names at most this many keys or deliveries.
-const MOST_NAMED: usize = 10;
 
 pub struct ReleaseRequest<'a> {
     pub tenant: Uuid,
@@ -33,6 +31,8 @@ pub struct ReleaseRequest<'a> {
     pub job: Option<Uuid>,
     /// Of the job's rows, only those that the partner has refused.
     pub only_refused: bool,
+    /// The job of a set stands only for its own file.
+    pub only_own_file: bool,
     /// Release all rows of a file that is refused in part, because the partner confirms that they have taken none.
     pub anyway: bool,
     /// Who decides, and why. A dry run has none, and writes nothing.
@@ -87,25 +87,33 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
         };
         records_in_force(pool, tenant, destination, None).await?;
         let decision = request.decision.as_ref().map(|(by, reason)| (by.as_str(), reason.as_str()));
-        (answer.released, answer.left_out) = refused::release(pool, JobRef { tenant, id }, decision).await?;
+        (answer.released, answer.left_out) =
+            refused::release(pool, JobRef { tenant, id }, request.only_own_file, decision).await?;
         return Ok(answer);
     }
-    if let Some(job) = job {
-        crate::explain::pieces::refuse_run(&waybill_store::job_conditions(pool, job).await?)?;
-    }
-    // The job of a set stands for all its files.
-    let mut files = Vec::from_iter(job);
-    if let Some(job) = job
-        && let Some(set) = waybill_store::job_conditions(pool, job).await?.set.filter(|set| !set.is_member())
-    {
-        files = set.files.iter().map(|file| file.job).collect();
+    let (mut files, mut is_refused_part) = (Vec::from_iter(job), request.only_own_file && !request.anyway);
+    if let Some(id) = job {
+        let conditions = waybill_store::job_conditions(pool, id).await?;
+        crate::explain::pieces::refuse_run(&conditions)?;
+        // The job of a set stands for all its files, unless the partner has refused its own.
+        if let Some(set) = conditions.set {
+            is_refused_part = !request.anyway
+                && (request.only_own_file || crate::jobs::record(pool, JobRef { tenant, id }).await?.is_refused());
+            if !(is_refused_part || set.is_member()) {
+                files = set.files.iter().map(|file| file.job).collect();
+            }
+        }
     }
     match (job, names_no_keys) {
         (Some(_), true) => {
             for record in records_in_force(pool, tenant, destination, query).await? {
                 let mut digests = Vec::new();
                 for file in &files {
-                    digests.extend(decisions::keys_in_file(pool, record.id, *file).await?);
+                    digests.extend(if is_refused_part {
+                        decisions::keys_in_refused_file(pool, record.id, *file).await?
+                    } else {
+                        decisions::keys_in_file(pool, record.id, *file).await?
+                    });
                 }
                 plan.push((record.id, withheld(pool, tenant, &files, &digests, &mut answer).await?));
             }
@@ -199,12 +207,5 @@ fn not_left(tenant: Uuid, carrier: &Carrier) -> OperationError {
 }
 
 fn not_withheld(keys: &[Key]) -> String {
-    let named = some_of(keys.iter().map(|key| format!("“{}”", bounded(&key.join(", "), 100))));
-    format!("Not on record as sent: {named}. {SPELLING}")
-}
-
-fn some_of(all: impl ExactSizeIterator<Item = String>) -> String {
-    let more = all.len().saturating_sub(MOST_NAMED);
-    let named = all.take(MOST_NAMED).collect::<Vec<_>>().join(", ");
-    if more == 0 { named } else { format!("{named} and {}", counted(more as u64, "other")) }
+    format!("Not on record as sent: {}. {SPELLING}", keys::quoted(keys))
 }

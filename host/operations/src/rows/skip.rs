@@ -7,13 +7,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_plugin::Destination;
-use waybill_rows::{RowsError, Skip, SkipError};
+use waybill_rows::{NamedKeys, RowsError, Skip, SkipError};
 use waybill_rules::rows::SendRule;
 use waybill_spool::Spool;
 use waybill_store::Pool;
 use waybill_store::rows::records;
 
-use super::keys::SPELLING;
+use super::keys::{SPELLING, named_rows, quoted};
 use super::records::{held, record_in_force, unanswered};
 use crate::action::Input;
 use crate::error::{OperationError, RefusalKind};
@@ -27,13 +27,13 @@ pub struct SkipRequest {
     /// These override the parameters of the next scheduled run.
     pub scope: BTreeMap<String, String>,
     /// The digests of the keys that the person has named.
-    pub only: Option<HashSet<Uuid>>,
+    pub only: Option<NamedKeys>,
     /// Who decides, and why. A dry run has none, and writes nothing.
     pub decision: Option<(String, String)>,
     pub within: Duration,
     /// The person's word that every row which the query returns has left.
     pub all: bool,
-    /// The named keys are recorded even if none of them is known.
+    /// The person states that the unknown keys are right.
     pub anyway: bool,
 }
 
@@ -55,9 +55,29 @@ pub struct SkippedRows {
     pub not_returned: Option<u64>,
     /// The destination's jobs wait until a person confirms its record.
     pub awaits_confirmation: bool,
+    /// The named keys that neither the query nor the ledger has, each with the values of its columns.
+    #[serde(default)]
+    pub unknown_keys: Vec<Vec<String>>,
+    /// The named keys that the query did not return, and that resemble the key of a row which has not been sent.
+    #[serde(default)]
+    pub misspelt_keys: Vec<Vec<String>>,
+    /// What a worker returns in place of those two lists, because it gets only digests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub key_digests: Option<[Vec<Uuid>; 2]>,
 }
 
 impl SkippedRows {
+    /// Replaces the digests with the keys, from the file that the person has given.
+    pub fn name_keys(&mut self, record: &records::Record, file: &str) -> Result<(), OperationError> {
+        let named = named_rows(record, &[], Some(file))?;
+        [self.unknown_keys, self.misspelt_keys] = self.key_digests.take().unwrap_or_default().map(|digests| {
+            let digests: HashSet<_> = digests.into_iter().collect();
+            named.iter().filter(|(_, digest)| digests.contains(digest)).map(|(key, _)| key.clone()).collect()
+        });
+        Ok(())
+    }
+
     pub fn in_words(&self) -> String {
         let rows = format!("{} of the query {} as sent", counted(self.skipped, "row"), self.query);
         let mut sentences = vec![if self.dry_run {
@@ -66,7 +86,7 @@ impl SkippedRows {
             format!("Recorded {rows}.")
         }];
         if self.already_sent > 0 {
-            sentences.push(format!("The record had {} already.", counted(self.already_sent, "other row")));
+            sentences.push(format!("The record had {} already. A skip does not change those: if the partner has refused one, a retry still sends it, unless you write it off with `waybill job give-up`.", counted(self.already_sent, "other row")));
         }
         if self.unsettled > 0 {
             sentences.push(format!(
@@ -74,9 +94,17 @@ impl SkippedRows {
                 grouped(self.unsettled)
             ));
         }
-        if let Some(keys @ 1..) = self.not_returned {
-            let keys = grouped(keys);
-            sentences.push(format!("The query did not return {keys} of the named keys, so check those. {SPELLING}"));
+        if !self.unknown_keys.is_empty() {
+            sentences.push(format!(
+                "Neither the query nor the ledger has {}. Those are recorded too. {SPELLING}",
+                quoted(&self.unknown_keys)
+            ));
+        }
+        if !self.misspelt_keys.is_empty() {
+            sentences.push(format!(
+                "The query returns unsent rows whose keys differ from {} only in zeros, blanks or case. Those rows are not skipped, so correct the list, and skip them too.",
+                quoted(&self.misspelt_keys)
+            ));
         }
         match self.send {
             SendRule::Changes if self.not_returned.is_some() => sentences.push(
@@ -91,7 +119,8 @@ impl SkippedRows {
         }
         if self.awaits_confirmation {
             sentences.push(
-                "The destination's jobs wait until you have run `waybill partner resume --rows-complete`.".to_owned(),
+                "The destination's jobs wait until you have run `waybill partner resume NAME --rows-complete`."
+                    .to_owned(),
             );
         }
         sentences.join(" ")
@@ -145,7 +174,10 @@ pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) 
         unsettled: counts.unsettled,
         already_sent: u64::from(counts.offered).saturating_sub(counts.recorded),
         not_returned: has_keys.then_some(counts.not_returned),
-        awaits_confirmation,
+        awaits_confirmation: awaits_confirmation || !(dry_run || counts.misspelt.is_empty()),
+        unknown_keys: Vec::new(),
+        misspelt_keys: Vec::new(),
+        key_digests: has_keys.then_some([counts.unknown, counts.misspelt]),
     })
 }
 

@@ -10,5 +10,5 @@ mod text;
 pub(crate) use queries::key_fault;
 pub use recorded::{CheckSummary, findings_text};
 pub(crate) use recorded::{agreeing_check, cannot_overwrite, limits_of, summarize};
-pub use run::{CheckReport, check, check_unrecorded};
+pub use run::{CheckReport, check, check_unrecorded, not_asked};
 pub use text::in_words;

@@ -127,8 +127,9 @@ impl Bundle {
         // The built-in readers name places and elements, but no content. An author's samples are no secret.
         let is_redacted = terms.reader.builtin().is_none() && !destination.is_rehearsed();
         let meanings = Arc::clone(&reader.meanings);
-        state.reading = Some(Reading::new(content.clone(), meanings, findings, Arc::clone(&record), is_redacted));
-        state.input = Some(content);
+        state.reading =
+            Some(Reading::new(content.clone(), meanings, findings.clone(), Arc::clone(&record), is_redacted));
+        state.input = Some(content.clone());
         let seconds = terms.read_seconds;
         let (world, name, options) = (Arc::clone(&reader.world), name.to_owned(), reader_settings(&terms.options));
         let called =
@@ -141,7 +142,9 @@ impl Bundle {
             return Err(AnswerError::Unreadable(why.to_owned()));
         }
         let why = match called {
-            Ok((_, FileKind::Answer)) => return Ok(true),
+            Ok((mut state, FileKind::Answer)) => {
+                return report_unread(state.reading.take(), &content, &findings).await.map(|()| true);
+            }
             Ok((state, FileKind::Other)) if state.reading.as_ref().is_none_or(Reading::is_empty) => return Ok(false),
             Ok((_, FileKind::Other)) => {
                 "the reader reported findings, and then that the file is no answer; correct the reader".to_owned()
@@ -158,4 +161,21 @@ impl Bundle {
         };
         Err(AnswerError::Unreadable(why))
     }
+}
+
+/// Input that the reader has left unread counts as one unclear record.
+async fn report_unread(
+    reading: Option<Reading>,
+    content: &SpoolFile,
+    findings: &Sender<Vec<Finding>>,
+) -> Result<(), AnswerError> {
+    let coverage = reading.map(|reading| reading.coverage).unwrap_or_default();
+    let unread = coverage.first_unread(content).await.map_err(|error| AnswerError::Host(error.to_string()))?;
+    let Some(at) = unread else { return Ok(()) };
+    let reason = format!(
+        "The reader did not read on from here, and the answer has {} bytes. Fix the reader, so that it reads to the end or reports its trailer.",
+        content.bytes()
+    );
+    let sent = findings.send(vec![Finding::unclear(at, Some(reason))]).await;
+    sent.map_err(|_| AnswerError::Host("the findings are no longer recorded".to_owned()))
 }

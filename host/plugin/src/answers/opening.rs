@@ -101,9 +101,8 @@ impl Layers {
                 room = room.saturating_sub(content.bytes());
                 self.hand_over(packed.name, content)
             }),
-            // A reader of workbooks, for example, wants the archive itself.
-            (None, _) => self.hand_over(None, file),
-            (Some(_), None) if self.destination.is_rehearsed() => self.hand_over(None, file),
+            // A reader of workbooks wants the archive itself, and some partners compress only their large answers.
+            (None, _) | (_, None) => self.hand_over(None, file),
             (Some(_), _) => Err(unreadable(
                 "it is not packed as `unpack` under [answers] in partner.toml says; correct that, or ask the partner",
             )),

@@ -20,6 +20,8 @@ pub struct SeenSources {
     pub origins: BTreeMap<String, Origin>,
     /// The build was stopped, because a replica lacks a part of its period.
     pub lacks_period: bool,
+    /// The name of a query whose database has refused its login, with that error.
+    pub refused_login: Option<(String, String)>,
     /// The digest of the destination's version that has these queries.
     pub version: String,
 }
@@ -71,7 +73,11 @@ impl OpenQuery for WatchedSource {
         parameters: &'a [(String, String)],
     ) -> BoxFuture<'a, Result<Box<dyn Rows>, SourceError>> {
         Box::pin(async move {
-            let rows = self.source.open(query, parameters).await?;
+            let rows = self.source.open(query, parameters).await.inspect_err(|error| {
+                if matches!(error, SourceError::Login { .. }) {
+                    self.watch.lock().refused_login = Some((query.to_owned(), error.to_string()));
+                }
+            })?;
             let Some(origin) = rows.origin() else { return Ok(rows) };
             let mut seen = self.watch.lock();
             seen.origins.insert(query.to_owned(), origin.clone());

@@ -1,6 +1,6 @@
 //! Withholds rows ahead of the builder, for the queries that have a `row_key`.
 //!
-//! Each such query runs once in a build. Its rows are offered to a [`RowTaker`], and the builder sees only those that
+//! The rows of such a query are offered to a [`RowTaker`] once in a build, and the builder sees only those that
 //! were taken, as often as it opens the query. So it needs to know nothing, and its counts and sums are right.
 
 mod bad_rows;
@@ -100,10 +100,16 @@ impl OpenQuery for FilteredSource {
         Box::pin(async move {
             let mut parameters = parameters.to_vec();
             let has_own_start = parameters.iter().any(|(name, _)| name == DELIVERED_UNTIL);
+            let mut usual = None;
+            if let Some(watermark) = filtering.query.taker.watermark().filter(|_| !has_own_start) {
+                let parameters =
+                    [parameters.clone(), vec![(DELIVERED_UNTIL.to_owned(), watermark.to_owned())]].concat();
+                usual = Some(filtering.keys_of(self.source.open(name, &parameters).await?).await?);
+            }
             // The first of two values counts.
             parameters.push((DELIVERED_UNTIL.to_owned(), filtering.query.delivered_until.clone()));
             let rows = self.source.open(name, &parameters).await?;
-            filtering.start(rows, has_own_start, self.filter.spool.clone()).await
+            filtering.start(rows, has_own_start, usual, self.filter.spool.clone()).await
         })
     }
 

@@ -17,6 +17,11 @@ pub trait RowTaker: Send + Sync {
     /// Returns the positions of the rows that leave, in any order.
     fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>>;
 
+    /// The usual value of `:delivered_until`, if the query reaches further back for owed rows. Offers then say which rows are old.
+    fn watermark(&self) -> Option<&str> {
+        None
+    }
+
     /// How many owed rows an earlier build has failed on.
     fn known_bad_rows(&self) -> u64 {
         0
@@ -54,6 +59,8 @@ pub struct RowOffer {
     pub keys: Vec<Uuid>,
     /// The digest of each row's values.
     pub digests: Vec<i64>,
+    /// The keys and digests of those rows that the query would not return from the watermark.
+    pub old: (Vec<Uuid>, Vec<i64>),
     pub(super) batches: Vec<Batch>,
     pub(super) layout: Layout,
 }

@@ -42,18 +42,38 @@ impl Filtering {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The first eight bytes of each row's key digest, sorted.
+    pub async fn keys_of(&self, mut rows: Box<dyn Rows>) -> Result<Vec<u64>, SourceError> {
+        let (mut digester, mut all) = (self.digester(rows.as_ref())?, Vec::new());
+        loop {
+            let (batch, mut keys) = (rows.next_batch().await?, Vec::new());
+            if batch.cells.is_empty() {
+                all.sort_unstable();
+                return Ok(all);
+            }
+            digester.add(&batch, &mut keys, &mut Vec::new()).map_err(|fault| self.refuse(fault))?;
+            all.extend(keys.iter().map(|key| key.as_u64_pair().0));
+        }
+    }
+
+    fn digester(&self, rows: &dyn Rows) -> Result<RowDigester, SourceError> {
+        RowDigester::new(self.query.secret.clone(), &self.query.rule.row_key, rows.columns())
+            .map_err(|fault: KeyFault| self.refuse(fault))
+    }
+
+    /// `usual` is what [`Self::keys_of`] has found within the usual lookback, if these rows reach further back.
     pub async fn start(
         self: &Arc<Self>,
         rows: Box<dyn Rows>,
         has_own_start: bool,
+        usual: Option<Vec<u64>>,
         spool: Spool,
     ) -> Result<Box<dyn Rows>, SourceError> {
         if std::mem::replace(&mut self.progress().is_opened, true) {
             return Err(self.refuse("it was opened twice, and its rows can be taken only once"));
         }
         self.progress().has_own_start = has_own_start;
-        let digester = RowDigester::new(self.query.secret.clone(), &self.query.rule.row_key, rows.columns())
-            .map_err(|fault: KeyFault| self.refuse(fault))?;
+        let digester = self.digester(rows.as_ref())?;
         let layout = Layout::of(&self.query.rule, rows.columns()).map_err(|why| self.refuse(why))?;
         if let Some(origin) = rows.origin().cloned() {
             let key_type: Vec<_> = layout.key.iter().filter_map(|at| origin.spellings.get(*at).cloned()).collect();
@@ -67,7 +87,8 @@ impl Filtering {
         self.layout.get_or_init(|| layout);
         let shape = Shape::of(rows.as_ref());
         let (sender, chunks) = mpsc::channel(1);
-        let mut reader = Reader { filtering: Arc::clone(self), rows, digester, seen: SeenKeys::new(spool), read: 0 };
+        let mut reader =
+            Reader { filtering: Arc::clone(self), rows, digester, usual, seen: SeenKeys::new(spool), read: 0 };
         let task = tokio::spawn(async move {
             let end = match reader.run(&sender).await {
                 Ok(()) => reader.check_keys().await.map(|()| Vec::new()),
@@ -124,6 +145,7 @@ struct Reader {
     filtering: Arc<Filtering>,
     rows: Box<dyn Rows>,
     digester: RowDigester,
+    usual: Option<Vec<u64>>,
     seen: SeenKeys,
     read: u32,
 }
@@ -159,6 +181,10 @@ impl Reader {
             return Err(self
                 .filtering
                 .refuse("it returns more than two billion rows; narrow it with :delivered_until"));
+        }
+        if let Some(usual) = &self.usual {
+            let rows = offer.keys.iter().copied().zip(offer.digests.iter().copied());
+            offer.old = rows.filter(|(key, _)| usual.binary_search(&key.as_u64_pair().0).is_err()).unzip();
         }
         self.seen.add(offer.first, &offer.keys).await.map_err(|error| self.filtering.spool_failed(&error))?;
         Ok(RowOffer { batches, layout: self.filtering.layout.get().cloned().unwrap_or_default(), ..offer })

@@ -12,7 +12,7 @@ use waybill_rules::job::facts::Sha256;
 use super::scan::bundle_directories;
 use crate::destination::Destination;
 use crate::error::PluginError;
-use crate::sandbox::component::{self, CheckedComponent, InterfaceVersion};
+use crate::sandbox::component::{self, CheckedComponent, InterfaceVersion, Validation};
 use crate::sandbox::engine;
 use waybill_bundle::{
     BundleFacts, BundleFault, BundleIdentity, ComponentBytes, ComponentFile, DatabaseFacts, DestinationTexts, Limits,
@@ -199,7 +199,7 @@ impl ExaminedBundle {
             }
         };
         let length = bytes.len();
-        let (version, imports) = match component::admit(engine, bytes, world) {
+        let (version, imports) = match component::admit(engine, bytes, world, Validation::Needed) {
             Ok(CheckedComponent { version, imports, .. }) => (Some(version), imports),
             Err(what) => {
                 self.problems.push(BundleFault::Component { file: file.clone(), what });

@@ -22,7 +22,7 @@ use crate::bundle::{Bundle, LoadedReader, MemberBuilder, Prepared};
 use crate::destination::Destination;
 use crate::error::PluginError;
 use crate::sandbox::cache::Cache;
-use crate::sandbox::component::{self, CheckedComponent, InterfaceVersion};
+use crate::sandbox::component::{self, CheckedComponent, InterfaceVersion, Validation};
 use crate::sandbox::declarations::Declarations;
 use crate::sandbox::linked::Linked;
 use crate::sandbox::worlds::{State, link, wasi};
@@ -311,11 +311,14 @@ impl SharedParts {
         compiling: Compiling,
     ) -> Result<(Component, InterfaceVersion), BundleFault> {
         let ComponentBytes { file, bytes, sha256 } = read;
-        let CheckedComponent { component, version, .. } = match component::admit(&self.engine, bytes, world) {
+        let cached = self.cache.find(&self.engine, sha256);
+        let validation = if cached.is_some() { Validation::Done } else { Validation::Needed };
+        let CheckedComponent { component, version, .. } = match component::admit(&self.engine, bytes, world, validation)
+        {
             Ok(admitted) => admitted,
             Err(what) => return Err(BundleFault::Component { file, what }),
         };
-        if let Some(compiled) = self.cache.find(&self.engine, sha256) {
+        if let Some(compiled) = cached {
             return Ok((compiled, version));
         }
         if compiling == Compiling::Never {

@@ -3,7 +3,7 @@
 
 pub(crate) mod builder {
     wasmtime::component::bindgen!({
-        path: "../../wit/0.5.0",
+        path: "../../wit/0.6.0",
         world: "builder",
         imports: { default: async | trappable },
         exports: { default: async },
@@ -18,7 +18,7 @@ pub(crate) mod builder {
 #[expect(clippy::too_many_arguments, reason = "the plugin interface's `deliver`, in generated code")]
 pub(crate) mod destination {
     wasmtime::component::bindgen!({
-        path: "../../wit/0.5.0",
+        path: "../../wit/0.6.0",
         world: "destination",
         imports: { default: async | trappable },
         exports: { default: async },
@@ -34,7 +34,7 @@ pub(crate) mod destination {
 
 pub(crate) mod answers {
     wasmtime::component::bindgen!({
-        path: "../../wit/0.5.0",
+        path: "../../wit/0.6.0",
         world: "answers",
         imports: { default: async | trappable },
         exports: { default: async },

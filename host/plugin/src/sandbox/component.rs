@@ -23,12 +23,13 @@ pub enum InterfaceVersion {
     V0_3_0,
     V0_4_0,
     V0_5_0,
+    V0_6_0,
 }
 
 impl InterfaceVersion {
-    pub const ALL: [Self; 5] = [Self::V0_1_0, Self::V0_2_0, Self::V0_3_0, Self::V0_4_0, Self::V0_5_0];
+    pub const ALL: [Self; 6] = [Self::V0_1_0, Self::V0_2_0, Self::V0_3_0, Self::V0_4_0, Self::V0_5_0, Self::V0_6_0];
     /// The version for new plugins.
-    pub const NEWEST: Self = Self::V0_5_0;
+    pub const NEWEST: Self = Self::V0_6_0;
 
     pub const fn name(self) -> &'static str {
         match self {
@@ -37,6 +38,7 @@ impl InterfaceVersion {
             Self::V0_3_0 => "0.3.0",
             Self::V0_4_0 => "0.4.0",
             Self::V0_5_0 => "0.5.0",
+            Self::V0_6_0 => "0.6.0",
         }
     }
 
@@ -52,6 +54,14 @@ pub(crate) struct CheckedComponent {
     pub component: Vec<u8>,
     pub version: InterfaceVersion,
     pub imports: Vec<String>,
+}
+
+/// Whether the code of a core module must be validated, which takes most of the time of a check.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Validation {
+    Needed,
+    /// This engine has compiled the same bytes before, so they are valid.
+    Done,
 }
 
 /// The functions that a component of this part must export.
@@ -75,22 +85,32 @@ const fn interfaces_of(part: World) -> &'static [&'static str] {
 /// Checks a built file as it is checked when a bundle is loaded, without compiling it.
 pub fn check_component(bytes: Vec<u8>, world: World) -> Result<(), String> {
     let engine = Engine::new(&engine::config()).map_err(|error| one_line(&error.to_string()))?;
-    admit(&engine, bytes, world).map(|_| ())
+    admit(&engine, bytes, world, Validation::Needed).map(|_| ())
 }
 
 /// Checks a component's names against its world. The error continues a sentence that begins with the file's name.
-pub(crate) fn admit(engine: &Engine, bytes: Vec<u8>, world: World) -> Result<CheckedComponent, String> {
+pub(crate) fn admit(
+    engine: &Engine,
+    bytes: Vec<u8>,
+    world: World,
+    validation: Validation,
+) -> Result<CheckedComponent, String> {
     // The decoders can panic on a truncated module.
-    std::panic::catch_unwind(AssertUnwindSafe(|| admit_unguarded(engine, bytes, world)))
+    std::panic::catch_unwind(AssertUnwindSafe(|| admit_unguarded(engine, bytes, world, validation)))
         .unwrap_or_else(|_| Err("is broken and cannot be decoded; build it again".to_owned()))
 }
 
-fn admit_unguarded(engine: &Engine, bytes: Vec<u8>, world: World) -> Result<CheckedComponent, String> {
+fn admit_unguarded(
+    engine: &Engine,
+    bytes: Vec<u8>,
+    world: World,
+    validation: Validation,
+) -> Result<CheckedComponent, String> {
     if Engine::detect_precompiled(&bytes).is_some() || bytes.starts_with(b"\x7fELF") {
         return Err("is precompiled; use the original .wasm, because compiled code cannot be checked".to_owned());
     }
     let component = match bytes.get(..8) {
-        Some(b"\0asm\x01\0\0\0") => encode(engine, &bytes)?,
+        Some(b"\0asm\x01\0\0\0") => encode(engine, &bytes, validation)?,
         Some(b"\0asm\x0d\0\x01\0") => bytes,
         _ => return Err("is not WebAssembly: it does not begin like a module or a component".to_owned()),
     };
@@ -98,14 +118,20 @@ fn admit_unguarded(engine: &Engine, bytes: Vec<u8>, world: World) -> Result<Chec
     Ok(CheckedComponent { component, version, imports })
 }
 
-fn encode(engine: &Engine, module: &[u8]) -> Result<Vec<u8>, String> {
-    Module::validate(engine, module).map_err(|error| {
-        let why = one_line(&error.to_string());
-        let next =
-            if why.contains("unexpected end") { "; it is incomplete: copy it again, or build it again" } else { "" };
-        format!("is not a valid module: {why}{next}")
-    })?;
-    ComponentEncoder::default().validate(true).module(module).and_then(ComponentEncoder::encode).map_err(|error| {
+fn encode(engine: &Engine, module: &[u8], validation: Validation) -> Result<Vec<u8>, String> {
+    let validates = validation == Validation::Needed;
+    if validates {
+        Module::validate(engine, module).map_err(|error| {
+            let why = one_line(&error.to_string());
+            let next = if why.contains("unexpected end") {
+                "; it is incomplete: copy it again, or build it again"
+            } else {
+                ""
+            };
+            format!("is not a valid module: {why}{next}")
+        })?;
+    }
+    ComponentEncoder::default().validate(validates).module(module).and_then(ComponentEncoder::encode).map_err(|error| {
         format!(
             "is a core module that cannot be turned into a component ({}); build it with wit-bindgen against {PACKAGE}, for wasm32-wasip2, or for wasm32-unknown-unknown without other imports",
             first_and_root(error.as_ref())
@@ -249,7 +275,7 @@ mod tests {
     #[test]
     fn what_is_not_webassembly_is_told() {
         let engine = Engine::default();
-        let refused = |bytes: &[u8]| admit(&engine, bytes.to_vec(), World::Builder).err().unwrap();
+        let refused = |bytes: &[u8]| admit(&engine, bytes.to_vec(), World::Builder, Validation::Needed).err().unwrap();
         assert!(refused(b"MZ").contains("not WebAssembly"));
         assert!(refused(b"").contains("not WebAssembly"));
         assert!(refused(b"\x7fELF and more").contains("compiled code"));
@@ -268,7 +294,8 @@ mod tests {
     #[test]
     fn a_component_without_exports_is_told_what_is_missing() {
         let engine = Engine::default();
-        let error = admit(&engine, b"\0asm\x0d\0\x01\0".to_vec(), World::Destination).err().unwrap();
+        let error =
+            admit(&engine, b"\0asm\x0d\0\x01\0".to_vec(), World::Destination, Validation::Needed).err().unwrap();
         assert!(error.contains("`final-name`"), "{error}");
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use waybill_bundle::EVERY_OTHER_WORD;
+use waybill_bundle::{AnswerTerms, EVERY_OTHER_WORD};
 use waybill_rules::answers::AnswerResult;
 
 use crate::sandbox::bindings::findings::{Meaning, Verdict};
@@ -14,6 +14,8 @@ pub(crate) struct Meanings {
     all: BTreeMap<String, AnswerResult>,
     of_manifest: BTreeMap<String, AnswerResult>,
     notices: BTreeSet<String>,
+    /// Refusals are returns. A record then refuses nothing only if a word says so.
+    pub reads_returns: bool,
 }
 
 impl Meanings {
@@ -36,12 +38,16 @@ impl Meanings {
         if all.is_empty() {
             return Err("the reader knows none of the partner's words for results, so it could read no answer; list them under [answers], as in `accepted = [\"OK\"]` and `refused = [\"ERROR\"]`".to_owned());
         }
-        Ok(Self { all, of_manifest: of_manifest.clone(), notices: BTreeSet::new() })
+        Ok(Self { all, of_manifest: of_manifest.clone(), ..Self::default() })
     }
 
-    /// Makes notices of these words of the manifest.
-    pub fn with_notices(self, notices: BTreeSet<String>) -> Self {
-        Self { notices, ..self }
+    pub fn with_terms(self, terms: &AnswerTerms) -> Self {
+        Self { notices: terms.notices.clone(), reads_returns: terms.reads_returns, ..self }
+    }
+
+    /// The meaning of a word that is listed by itself, and not only as `*`.
+    pub fn of_listed_word(&self, word: &str) -> Option<AnswerResult> {
+        self.all.get(&word.to_uppercase()).copied()
     }
 
     /// A statement's result, and whether it is a notice. The bundle's lists come first, then what the reader says of this

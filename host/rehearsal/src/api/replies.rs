@@ -1,7 +1,7 @@
 //! Makes up the replies of the simulated API, so that they have what the manifest takes from them.
 
 use serde_json::Value;
-use waybill_rules::api::{ApiTerms, PartnerRoute, header_of, node_at};
+use waybill_rules::api::{ApiTerms, PartnerRoute, header_of, node_at, path_steps};
 use waybill_simulated::http::Reply;
 
 /// The reply by which a route says that the partner has the delivery, or does not have it.
@@ -54,7 +54,7 @@ fn put(reply: &mut Reply, place: &str, value: &str) {
         return;
     }
     let mut document: Value = serde_json::from_str(&reply.body).unwrap_or_default();
-    let node = place.split('.').filter(|_| place != ".").try_fold(&mut document, |node, key| {
+    let node = path_steps(place).try_fold(&mut document, |node, key| {
         if node.is_null() {
             *node = Value::Object(serde_json::Map::new());
         }

@@ -207,10 +207,11 @@ impl Transport for Session {
         }
         // A request may take as long as it makes progress. The client limits each of its steps.
         self.run("a request", Duration::MAX, |inner| async move {
-            let only_reads = call.method.is_safe();
+            let (only_reads, outlasts_throttling) = (call.method.is_safe(), call.outlasts_throttling);
             let reply = inner.transport.send(call).await.map_err(remote_error);
             match &reply {
                 _ if only_reads && inner.transport.client.wait.left().is_some() => {}
+                Ok(reply) if reply.status == 429 && outlasts_throttling => {}
                 Ok(reply) if reply.says_unavailable() || reply.status == 401 => {
                     inner.connection.fail(format!("the API answered {}", reply.status_in_words()));
                 }

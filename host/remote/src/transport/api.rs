@@ -69,6 +69,8 @@ pub(crate) struct Call {
     pub body: Vec<NewFile>,
     pub reach: Reach,
     pub most_reply_bytes: usize,
+    /// The caller pauses and asks again after a 429, so that does not end the session.
+    pub outlasts_throttling: bool,
 }
 
 /// What the target of a call is.
@@ -157,6 +159,7 @@ impl Call {
             body: Vec::new(),
             reach: Reach::Route,
             most_reply_bytes: MAX_BODY_BYTES,
+            outlasts_throttling: false,
         })
     }
 

@@ -1,9 +1,12 @@
 //! The partner's answers, as a reader plugin finds them: what a file can say, and what the host concludes from it.
 //!
-//! How findings are tied to deliveries and added up is decided in the schema (`store_findings`, `judge_answers`).
+//! The database matches findings to deliveries. [`returns`] decides whose return a bank's entry is, and [`verdict`] what all
+//! answers to a file add up to.
 
 mod choice;
 mod pattern;
+pub mod returns;
+pub mod verdict;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -81,6 +84,51 @@ pub struct Finding {
     /// A person should read the reason, although nothing is refused.
     pub is_notice: bool,
     pub reason: Option<String>,
+    pub kind: RecordKind,
+}
+
+/// What must still be checked before a finding counts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RecordKind {
+    /// It counts as it is.
+    Statement,
+    /// An entry on a bank account, which may be somebody else's.
+    Entry(Box<returns::BankEntry>),
+    /// The settings skip it, and nothing says that this is harmless. Its result is `Accepted` if its word is only unknown.
+    Skipped,
+    /// What stands near this offset may refuse something, but does not say what.
+    Unclear { at: u64 },
+}
+
+impl Finding {
+    /// A finding for which the answer has no word of its own.
+    pub const fn implied(delivery: Option<String>, subject: Subject, result: AnswerResult) -> Self {
+        Self {
+            delivery,
+            subject,
+            code: String::new(),
+            result,
+            is_notice: false,
+            reason: None,
+            kind: RecordKind::Statement,
+        }
+    }
+
+    pub fn unclear(at: u64, reason: Option<String>) -> Self {
+        Self { reason, kind: RecordKind::Unclear { at }, ..Self::implied(None, Subject::File, AnswerResult::Received) }
+    }
+
+    /// A refusal of the same row in the same answer outweighs a warning, while it contradicts any other acceptance.
+    pub fn is_warning(&self) -> bool {
+        self.result == AnswerResult::Accepted && (self.is_notice || means_warning(&self.code))
+    }
+}
+
+/// True of the usual words for a remark that refuses nothing.
+pub fn means_warning(word: &str) -> bool {
+    ["warning", "warnings", "warn", "info", "information", "notice"]
+        .iter()
+        .any(|known| word.eq_ignore_ascii_case(known))
 }
 
 /// What a partner can quote in order to name a delivery.
@@ -158,7 +206,7 @@ impl AnswerRules {
         rules.get("answers").into_iter().chain(others.into_iter().flatten()).map(Self::deserialize).collect()
     }
 
-    /// What the database stores under `answers`: the first reader, which older hosts can show, and in it the `others`.
+    /// What the database stores under `answers`: the first reader, and in it the `others`.
     pub fn to_stored(readers: &[Self]) -> serde_json::Result<Option<serde_json::Value>> {
         let Some((first, others)) = readers.split_first() else { return Ok(None) };
         let mut stored = serde_json::to_value(first)?;

@@ -11,7 +11,7 @@ mod route;
 use std::collections::BTreeMap;
 
 pub use fields::{KeptFields, ReplyFields, fields_in_words};
-pub use route::{Meaning, PartnerRoute, fill, header_of, node_at, placeholders, text_of};
+pub use route::{Meaning, PartnerRoute, fill, header_of, node_at, path_steps, placeholders, text_of};
 use serde::{Deserialize, Serialize};
 
 /// The kind of the entry by which a status route says that the partner has a delivery. Evidence stores it.

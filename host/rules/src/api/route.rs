@@ -171,17 +171,21 @@ pub fn header_of(place: &str) -> Option<&str> {
     place.strip_prefix("header:").map(str::trim)
 }
 
-/// Follows a path with dots between keys and positions. A dot alone is the whole document.
+/// The keys and positions of a path such as `errors[0]/code`, or of its earlier form `errors.0.code`.
+pub fn path_steps(path: &str) -> impl Iterator<Item = &str> {
+    let separators: &[char] = if path.contains(['/', '[']) { &['/', '[', ']'] } else { &['.'] };
+    path.split(separators).filter(|step| !matches!(*step, "" | "."))
+}
+
+/// Follows a path. A dot alone is the whole document.
 pub fn node_at<'a>(document: &'a Value, path: &str) -> Option<&'a Value> {
-    if path == "." {
-        return Some(document);
-    }
-    // A key may have dots of its own, as `@odata.nextLink` has.
-    let nested = path.split('.').try_fold(document, |value, key| match value {
+    let step = |value: &'a Value, key: &str| match value {
         Value::Array(items) => items.get(key.parse::<usize>().ok()?),
         _ => value.get(key),
-    });
-    nested.or_else(|| document.get(path))
+    };
+    // A key may have dots or slashes of its own, as `@odata.nextLink` has.
+    let dotted = path.split('.').try_fold(document, step).or_else(|| document.get(path));
+    dotted.or_else(|| path_steps(path).try_fold(document, step))
 }
 
 /// A text, number or boolean, as text.

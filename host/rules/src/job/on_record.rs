@@ -176,7 +176,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_stricter_contract_counts_and_without_one_on_record_only_an_unchanged_one() {
+    fn vrd_06_the_stricter_contract_counts_and_without_one_on_record_only_an_unchanged_one() {
         let promises = Contract { publishes_whole: true, collects: true, ..Contract::default() };
         let fewer = Contract { publishes_whole: true, ..Contract::default() };
         for (digest, evidence, counts) in [

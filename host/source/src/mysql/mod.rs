@@ -62,7 +62,8 @@ impl SharedSession {
     async fn take(&self, query: &str) -> Result<(Box<Session>, OwnedMutexGuard<State>), SourceError> {
         let mut state = Arc::clone(&self.state).lock_owned().await;
         if matches!(*state, State::NotBegun) {
-            let session = Session::begin(query, &self.url, &self.settings).await?;
+            let login = Box::pin(Session::begin(query, &self.url, &self.settings));
+            let session = crate::logins::in_turn(query, &self.url, &self.settings, login).await?;
             *state = State::Idle(Box::new(session));
         }
         match std::mem::replace(&mut *state, State::Taken) {

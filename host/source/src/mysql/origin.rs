@@ -1,5 +1,7 @@
 //! Asks MySQL or MariaDB whether it is a replica, and how far that has come.
 
+use std::collections::BTreeMap;
+
 use time::{Duration, OffsetDateTime};
 
 use super::login::Connection;
@@ -7,6 +9,9 @@ use super::wire::{Malformed, WireError};
 use crate::origin::{Origin, time_of};
 
 const SYNTAX_ERROR: u16 = 1064;
+/// A busy replica is often in the middle of a transaction, so it is asked this many times whether it has caught up.
+const SAMPLES: usize = 40;
+const BETWEEN_SAMPLES: std::time::Duration = std::time::Duration::from_millis(25);
 
 /// These servers share no identifier with their replicas, so a database is known by its `place`.
 pub(super) async fn read(connection: &mut Connection, place: &str) -> Result<Origin, WireError> {
@@ -16,20 +21,23 @@ pub(super) async fn read(connection: &mut Connection, place: &str) -> Result<Ori
         ("SHOW REPLICA STATUS", "REPLICATION CLIENT", "TRUE")
     };
     let ask = format!(
-        "SELECT DATABASE(), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)), @@read_only OR {has_replicated} LIMIT 1"
+        "SELECT DATABASE(), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)), @@read_only OR {has_replicated}, NOT @@read_only LIMIT 1"
     );
-    let row = connection.query(&ask).await?.0.pop().and_then(|row| <[String; 3]>::try_from(row).ok());
-    let [database, now, may_be_replica] = row.ok_or(Malformed)?;
+    let row = connection.query(&ask).await?.0.pop().and_then(|row| <[String; 4]>::try_from(row).ok());
+    let [database, now, may_be_replica, is_writable] = row.ok_or(Malformed)?;
     let mut origin = Origin::current(format!("the database {database} at {place}"), time_of(&now));
     if connection.is_login_cached {
         origin.doubts.push("Its login works without TLS only while the server remembers it, and will be refused after the server's next restart. Allow TLS in the url.".to_owned());
     }
-    let channels = match connection.query_with_names(status).await {
-        Err(WireError::Server { code: SYNTAX_ERROR, .. }) => connection.query_with_names("SHOW SLAVE STATUS").await,
-        other => other,
-    };
-    match channels {
-        Ok((names, rows, _)) => origin.replayed_until = rows.iter().filter_map(|row| replayed_until(&names, row, origin.now)).min(),
+    match channels(connection, status).await {
+        Ok(all) => {
+            origin.replayed_until = all.iter().filter_map(|channel| channel.replayed_until(origin.now)).min();
+            let stopped = all.iter().find(|channel| is_writable == "1" && channel.field("Replica_IO_Running") != "Yes");
+            origin.stalled = stopped.map(|channel| format!(
+                "Its server is writable, and has a replication channel that is not running. If the server is now the primary, remove the channel with `{}`. Otherwise start it.",
+                channel.removal(connection.is_mariadb)
+            ));
+        }
         Err(WireError::Server { .. }) => origin.doubts.extend((may_be_replica == "1").then(|| {
             format!("Its login cannot see whether the server is a replica that lags, so rows may be missed. Run `GRANT {right} ON *.*` for that login.")
         })),
@@ -38,17 +46,58 @@ pub(super) async fn read(connection: &mut Connection, place: &str) -> Result<Ori
     Ok(origin)
 }
 
-/// `None` for a channel that is connected and has caught up. A stopped one does not say since when.
-fn replayed_until(names: &[String], row: &[String], now: OffsetDateTime) -> Option<OffsetDateTime> {
-    let field = |wanted: &str| {
-        let is_it = |name: &String| name.replace("Master", "Source").replace("Slave", "Replica") == wanted;
-        names.iter().zip(row).find(|(name, _)| is_it(name)).map_or("", |(_, value)| value.as_str())
-    };
-    let has_applied_all = field("Read_Source_Log_Pos") == field("Exec_Source_Log_Pos");
-    match (field("Replica_IO_Running"), field("Seconds_Behind_Source").parse::<u32>()) {
-        ("Yes", Ok(0)) if has_applied_all => None,
-        ("Yes", Ok(seconds)) => Some(now - Duration::seconds(i64::from(seconds) + 1)),
-        _ => Some(OffsetDateTime::UNIX_EPOCH),
+async fn channels(connection: &mut Connection, status: &str) -> Result<Vec<Channel>, WireError> {
+    let mut all = Vec::new();
+    for _ in 0..SAMPLES {
+        let (names, rows, _) = match connection.query_with_names(status).await {
+            Err(WireError::Server { code: SYNTAX_ERROR, .. }) => {
+                connection.query_with_names("SHOW SLAVE STATUS").await?
+            }
+            other => other?,
+        };
+        all = rows.into_iter().map(|row| Channel::of(&names, row)).collect();
+        if !all.iter().any(Channel::is_receiving) {
+            break;
+        }
+        tokio::time::sleep(BETWEEN_SAMPLES).await;
+    }
+    Ok(all)
+}
+
+/// One row of the replica's status, under the names that MySQL uses today.
+struct Channel(BTreeMap<String, String>);
+
+impl Channel {
+    fn of(names: &[String], row: Vec<String>) -> Self {
+        Self(names.iter().map(|name| name.replace("Master", "Source").replace("Slave", "Replica")).zip(row).collect())
+    }
+
+    fn field(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", String::as_str)
+    }
+
+    /// The server measures its lag only on whole transactions. So 0 says nothing while one is still arriving.
+    fn is_receiving(&self) -> bool {
+        self.field("Seconds_Behind_Source") == "0"
+            && self.field("Read_Source_Log_Pos") != self.field("Exec_Source_Log_Pos")
+    }
+
+    /// `None` if it is connected and has caught up. A stopped or receiving channel does not say how far it has come.
+    fn replayed_until(&self, now: OffsetDateTime) -> Option<OffsetDateTime> {
+        match (self.field("Replica_IO_Running"), self.field("Seconds_Behind_Source").parse::<u32>()) {
+            ("Yes", Ok(0)) if !self.is_receiving() => None,
+            ("Yes", Ok(seconds @ 1..)) => Some(now - Duration::seconds(i64::from(seconds) + 1)),
+            _ => Some(OffsetDateTime::UNIX_EPOCH),
+        }
+    }
+
+    fn removal(&self, is_mariadb: bool) -> String {
+        let name = self.field(if is_mariadb { "Connection_name" } else { "Channel_Name" }).replace('\'', "''");
+        match (is_mariadb, name.is_empty()) {
+            (true, true) => "STOP SLAVE; RESET SLAVE ALL".to_owned(),
+            (true, false) => format!("STOP SLAVE '{name}'; RESET SLAVE '{name}' ALL"),
+            (false, _) => format!("STOP REPLICA FOR CHANNEL '{name}'; RESET REPLICA ALL FOR CHANNEL '{name}'"),
+        }
     }
 }
 
@@ -62,12 +111,12 @@ mod tests {
             .map(str::to_owned);
         for (row, until) in [
             (["Yes", "0", "9", "9"], None),
-            (["Yes", "0", "9", "8"], Some(99)),
+            (["Yes", "0", "9", "8"], Some(0)),
             (["Yes", "30", "9", "8"], Some(69)),
             (["Yes", "", "9", "9"], Some(0)),
             (["Connecting", "0", "9", "9"], Some(0)),
         ] {
-            let found = replayed_until(&names, &row.map(str::to_owned), time_of("100000000"));
+            let found = Channel::of(&names, row.map(str::to_owned).into()).replayed_until(time_of("100000000"));
             assert_eq!(found.map(OffsetDateTime::unix_timestamp), until, "{row:?}");
         }
     }

@@ -12,20 +12,36 @@ const SERVER: &str =
 const STANDBY: &str = "SELECT (extract(epoch FROM pg_last_xact_replay_timestamp()) * 1e6)::bigint, \
     (SELECT CASE WHEN pg_last_wal_replay_lsn() < greatest(pg_last_wal_receive_lsn(), latest_end_lsn) THEN 'behind' \
                  ELSE coalesce(status, 'hidden') END FROM pg_stat_wal_receiver)";
+const CLUSTER: &str = "system_identifier, EXISTS (SELECT FROM pg_subscription_rel) FROM pg_control_system()";
+/// Every login sees whether a subscription has a worker. Nobody sees here how far its publisher has come.
+const STALLED: &str = "SELECT min(quote_ident(subname)) FROM pg_stat_subscription \
+    WHERE pid IS NULL AND subid IN (SELECT srsubid FROM pg_subscription_rel) AND NOT pg_is_in_recovery()";
 /// Preparing the query has locked its tables.
 const WITHOUT_ZONE: &str = "SELECT string_agg(DISTINCT attname, ' '), current_setting('timezone') FROM pg_locks JOIN pg_attribute ON attrelid = relation \
     WHERE pid = pg_backend_pid() AND atttypid = 'timestamp'::regtype \
       AND (SELECT NOT ARRAY[setting, reset_val] <@ '{UTC,Etc/UTC,GMT}' FROM pg_settings WHERE name = 'TimeZone')";
 
+/// Leaves a transaction open, so that a pooler keeps the connection on this server until the snapshot is taken.
 pub(super) async fn read(client: &Client) -> Result<Origin, Error> {
     // A standby has the system identifier of its primary.
-    let [database, now, is_standby, system] =
-        match first_row(client, &format!("{SERVER}, system_identifier FROM pg_control_system()")).await {
-            Err(error) if error.as_db_error().is_some() => first_row(client, SERVER).await?,
+    let [database, now, is_standby, system, is_subscriber] =
+        match first_row(client, &format!("BEGIN READ ONLY; {SERVER}, {CLUSTER}")).await {
+            Err(error) if error.as_db_error().is_some() => {
+                first_row(client, &format!("ROLLBACK; BEGIN READ ONLY; {SERVER}")).await?
+            }
             other => other?,
         };
     let mut origin =
         Origin::current(format!("the database {database} of the PostgreSQL cluster {system}"), time_of(&now));
+    if is_subscriber == "t" {
+        origin.doubts.push(
+            "Its database gets rows by logical replication, whose lag cannot be seen, so rows may be missed. Read from the publisher, or use :delivered_until with a balance.".to_owned(),
+        );
+        let [stalled] = first_row(client, STALLED).await?;
+        origin.stalled = (!stalled.is_empty()).then(|| format!(
+            "The subscription {stalled} of its database is not running, so files may lack rows. Fix it, and then send what is missing. If it is no longer needed, run `DROP SUBSCRIPTION {stalled}`."
+        ));
+    }
     if is_standby == "t" {
         match first_row(client, STANDBY).await {
             Ok([_, state]) if state == "streaming" => {}

@@ -67,7 +67,8 @@ impl Transactions {
         {
             (kept, answers)
         } else {
-            let new = self.pool.connect(query, &url, server).await?;
+            let new =
+                crate::logins::in_turn(query, &url, &self.settings, self.pool.connect(query, &url, server)).await?;
             let answers = start(&new.client, first, &statements)
                 .await
                 .map_err(|error| failure::not_begun(query, snapshot.is_some(), &error))?;
@@ -123,11 +124,11 @@ async fn start(
     first: Option<&Transaction>,
     statements: &str,
 ) -> Result<(Origin, Vec<SimpleQueryMessage>), tokio_postgres::Error> {
-    let origin = match first {
-        Some(first) => first.origin.clone(),
-        None => super::origin::read(client).await?,
-    };
-    Ok((origin, client.simple_query(statements).await?))
+    Ok(match first {
+        Some(first) => (first.origin.clone(), client.simple_query(statements).await?),
+        // A pooler can change the server only between two messages.
+        None => (super::origin::read(client).await?, client.simple_query(&format!("ROLLBACK; {statements}")).await?),
+    })
 }
 
 impl Transaction {

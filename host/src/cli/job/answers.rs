@@ -3,7 +3,7 @@
 use serde::Serialize;
 use waybill_api::requests::answers::{ListAnswersOfJob, ListNotices, ListRefusedRows};
 use waybill_api::requests::fields::{Limit, Page};
-use waybill_operations::answers::{AnswersOfJob, result_of_part, verdict_in_words};
+use waybill_operations::answers::{AnswersOfJob, advice_on_keys, result_of_part, verdict_in_words};
 use waybill_operations::words::bounded;
 use waybill_store::answers::read::RowVerdict;
 
@@ -57,6 +57,7 @@ impl Answers {
             let request = ListNotices {
                 answer: part.answer.to_string(),
                 part: Some(part.part),
+                all: false,
                 limit: Limit(limit),
                 cursor: None,
             };
@@ -78,10 +79,11 @@ impl Report {
         if let Some(Page { items, next, .. }) = self.rows.as_ref().filter(|rows| !rows.items.is_empty()) {
             let rows = items.iter().map(|row| {
                 let (subject, says) = verdict_in_words(row);
-                let reason = row.reason.as_ref().map(|reason| format!(": {}", bounded(reason, 400)));
+                let reason = row.reason.as_ref().map(|reason| format!(": {}", bounded(reason, 600)));
                 format!("  {}  {says}{}", bounded(&subject, 400), reason.unwrap_or_default())
             });
             paragraphs.push(rows.fold("Not accepted:".to_owned(), |lines, line| lines + "\n" + &line));
+            paragraphs.extend(advice_on_keys(items).map(str::to_owned));
             paragraphs.extend(next.as_ref().map(|next| format!("There are more rows. Add --cursor {next}")));
         }
         paragraphs.extend(self.rows_not_shown.as_ref().map(|why| format!("The rows are not shown, because {why}.")));

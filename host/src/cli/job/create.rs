@@ -53,27 +53,19 @@ impl Create {
         let session = backend.open(Role::Api, &self.tenant, Some(&self.by)).await?;
         let Self { destination, scope, key: delivery_key, not_before, deadline, not_after, priority, .. } = self;
         let created = if let Some(path) = &self.file {
-            let send = async |file_name| {
-                let request = job_changes::SendFile {
-                    destination: destination.clone(),
-                    delivery_key: delivery_key.clone(),
-                    sha256: None,
-                    file_name,
-                    scope: scope.iter().map(|(name, value)| format!("{name}={value}")).collect(),
-                    not_before,
-                    deadline,
-                    not_after,
-                    priority,
-                };
-                let file = super::file::open(path, !output.is_json()).await?;
-                session.call_once(request, self.idempotency_key.clone(), Some(file)).await
+            let request = job_changes::SendFile {
+                destination,
+                delivery_key,
+                sha256: None,
+                file_name: path.file_name().map(|name| name.to_string_lossy().replace(char::is_control, "\u{fffd}")),
+                scope: scope.iter().map(|(name, value)| format!("{name}={value}")).collect(),
+                not_before,
+                deadline,
+                not_after,
+                priority,
             };
-            match send(path.file_name().map(|name| name.to_string_lossy().replace(char::is_control, "\u{fffd}"))).await
-            {
-                // A host of an earlier release refuses the name before it reads the file.
-                Err(error) if error.to_string().contains("unknown field `file_name`") => send(None).await?,
-                answer => answer?,
-            }
+            let file = super::file::open(path, !output.is_json()).await?;
+            session.call_once(request, self.idempotency_key.clone(), Some(file)).await?
         } else {
             let request = job_changes::CreateJob {
                 destination,

@@ -40,7 +40,16 @@ impl Deciding {
     ) -> anyhow::Result<Ended> {
         let session = backend.open(Role::Corrector, &self.target.tenant, Some(&self.by)).await?;
         let preview = session.call(request(self.attempt, true)).await?;
-        let decisions::Decision { attempt, was, stood, told, means, .. } = &preview.about;
+        self.show(&preview.about, output)?;
+        if self.dry_run {
+            output.done(&preview, "")
+        } else {
+            output.done(&session.call(request(Some(preview.about.attempt), false)).await?, "")
+        }
+    }
+
+    pub fn show(&self, decision: &decisions::Decision, output: Output) -> anyhow::Result<()> {
+        let decisions::Decision { attempt, was, stood, told, means, .. } = decision;
         if self.attempt.is_none() && !attempt.is_nil() {
             output.say(&format!("Using the job's current attempt, {attempt}."))?;
         }
@@ -48,11 +57,6 @@ impl Deciding {
         for line in told {
             output.say(&format!("  {line}"))?;
         }
-        output.say(&format!("  Status: {stood}\nThis step {means}\n"))?;
-        if self.dry_run {
-            output.done(&preview, "")
-        } else {
-            output.done(&session.call(request(Some(*attempt), false)).await?, "")
-        }
+        output.say(&format!("  Status: {stood}\nThis step {means}\n"))
     }
 }

@@ -1,4 +1,4 @@
-//! Says that nobody needs to act on a file. `job give-up` does so where nothing else is left to do, and so does the older `job dismiss`.
+//! `waybill job dismiss`, which `job give-up` has superseded: says that nobody needs to act on a file.
 
 use waybill_api::requests::fields::Words;
 use waybill_api::requests::owed::DismissJobs;
@@ -6,7 +6,7 @@ use waybill_operations::owed::dismiss::OneDismissal;
 use waybill_rules::job::status::Role;
 
 use crate::cli::arguments::{By, Tenant, job_name, words};
-use crate::cli::backend::{Backend, Session};
+use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
@@ -65,16 +65,6 @@ impl Dismiss {
         output.answer(&done, || done.sentence.clone())?;
         Ok(ended(answers))
     }
-}
-
-/// Dismisses one job, or one expected file by its id.
-pub(super) async fn one(session: &Session, job: String, reason: String, output: Output) -> anyhow::Result<Ended> {
-    let request = DismissJobs { jobs: vec![job], destination: None, reason: Words(reason), dry_run: false };
-    let answers = session.call(request).await?.about.answers;
-    for one in &answers {
-        output.outcome(&one.outcome, &one.sentence, serde_json::json!({ "job": one.job }))?;
-    }
-    Ok(ended(&answers))
 }
 
 fn ended(answers: &[OneDismissal]) -> Ended {

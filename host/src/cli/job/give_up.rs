@@ -1,20 +1,17 @@
 //! `waybill job give-up`: a named person ends a delivery, and says what becomes of its rows.
 
 use waybill_api::requests::fields::Words;
-use waybill_api::requests::holds::{GiveUpJob, ReleaseTurn};
-use waybill_api::requests::job_reads::ExplainJob;
 use waybill_api::requests::owed::DismissJobs;
 use waybill_api::requests::periods::SkipPeriod;
-use waybill_operations::explain::DeliveryState;
-use waybill_operations::{Action, Message, OperationError, RefusalKind};
+use waybill_api::verbs as api;
 use waybill_rules::job::status::Role;
 use waybill_store::Timestamp;
 use waybill_store::rows::decisions::RowsDecision;
 
-use super::{dismiss, offers};
 use crate::cli::arguments::{By, Tenant, job_name, timestamp, words};
-use crate::cli::backend::{Backend, Session, is_refusal};
+use crate::cli::backend::{Backend, Session};
 use crate::cli::output::{Ended, Output};
+use crate::cli::verbs;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct GiveUp {
@@ -30,8 +27,10 @@ pub(in crate::cli) struct GiveUp {
     /// Only say what would happen.
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    confirm: verbs::Confirm,
     /// Let the later jobs of an ordered destination pass a job whose outcome is still unknown.
-    #[arg(long, conflicts_with_all = ["dry_run", "rows", "destination"])]
+    #[arg(long, conflicts_with_all = ["rows", "destination"])]
     anyway: bool,
     #[command(flatten)]
     tenant: Tenant,
@@ -44,7 +43,7 @@ pub(in crate::cli) struct GiveUp {
 #[derive(Debug, clap::Args)]
 struct OfDestination {
     /// Show all files of this destination that need a person, and ask before giving them up.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", conflicts_with = "confirm")]
     destination: Option<String>,
     /// Give them up without asking.
     #[arg(long, conflicts_with = "schedule")]
@@ -114,51 +113,15 @@ impl GiveUp {
         self.reason.clone().unwrap_or_else(|| "a dry run".to_owned())
     }
 
-    /// All that can be given up of a file that may have arrived is its place in the order.
-    async fn let_others_pass(&self, session: &Session, job: &str, output: Output) -> anyhow::Result<Ended> {
-        if !self.anyway {
-            let text = "The partner may have this file, so nothing was changed. Settle its outcome first. To let later jobs pass \
-                        meanwhile, add --anyway. This one can then never be sent again.";
-            return Err(OperationError::conflict("OutcomeUnknown", Message::new(text)).into());
-        }
-        let released = session.call(ReleaseTurn { job: job.to_owned(), reason: Words(self.reason()) }).await?;
-        output.done(&released, " The partner may have its file, so it needs a person until you settle its outcome.")
-    }
-
     async fn one(&self, session: &Session, job: &str, output: Output) -> anyhow::Result<Ended> {
-        let story = match session.call(ExplainJob { job: job.to_owned() }).await {
-            Ok(story) => Some(story),
-            // It may be the id of an expected file, which has no job.
-            Err(error) if !self.dry_run && is_refusal(&error, |refusal| refusal.kind == RefusalKind::NotFound) => None,
-            Err(error) => return Err(error),
-        };
-        let (job, state) = story.as_ref().map_or((job, None), |story| (&story.job, Some(story.delivery.state)));
-        let offered =
-            |wanted: fn(&Action) -> bool| story.iter().flat_map(offers::actions).any(wanted) && self.rows.is_none();
-        if state == Some(DeliveryState::Unknown) && offered(|action| matches!(action, Action::ReleaseTurn(_))) {
-            return self.let_others_pass(session, job, output).await;
-        }
-        // Where nothing can leave, blocks or is owed, only the problem is left to close.
-        let is_only_a_problem = story.is_none()
-            || (state != Some(DeliveryState::AwaitsStandingOrder)
-                && offered(|action| matches!(action, Action::Dismiss(_))));
-        if is_only_a_problem && self.dry_run {
-            let text =
-                "Nothing was changed. Nothing of it can leave or blocks, so this would only say that it needs nobody.";
-            let unnamed =
-                waybill_operations::jobs::unexplained(story.as_ref().and_then(|story| story.standing.as_ref()));
-            output.outcome("DryRun", &format!("{text}{unnamed}"), serde_json::json!({ "job": job }))?;
-            return Ok(Ended::Done);
-        }
-        if is_only_a_problem {
-            return dismiss::one(session, job.to_owned(), self.reason(), output).await;
-        }
         let rows = self.rows.map(|rows| match rows {
             Rows::Owed => RowsDecision::Owed,
             Rows::WrittenOff => RowsDecision::WrittenOff,
             Rows::Held => RowsDecision::Held,
         });
-        let request = GiveUpJob { job: job.to_owned(), rows, reason: Words(self.reason()), dry_run: self.dry_run };
-        output.done(&session.call(request).await?, "")
+        let (reason, confirm) = (self.reason.clone().map(Words), self.confirm.code.clone());
+        let request =
+            api::GiveUp { job: job.to_owned(), rows, reason, anyway: self.anyway, dry_run: self.dry_run, confirm };
+        verbs::print(output, &session.call(request).await?)
     }
 }

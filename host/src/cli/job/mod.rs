@@ -16,7 +16,6 @@ mod give_up;
 mod kept;
 mod list;
 mod look;
-mod offers;
 mod replace;
 mod replace_unsent;
 mod resend;

@@ -1,35 +1,35 @@
-//! The replacement of a job, which `job retry`, `job resend --anyway` and the older `job replace` ask for.
+//! `waybill job replace`, which `job retry` and `job resend --anyway` have superseded, and the options that they share.
 
 use waybill_api::requests::replacements::ReplaceJob;
 use waybill_rules::job::status::Role;
 
 use super::Waiting;
 use crate::cli::arguments::{By, OneJob, own};
-use crate::cli::backend::{Backend, Session};
+use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
 /// What a person may have to state before a file that did not arrive, or may not have, is sent again.
-#[derive(Debug, Default, PartialEq, Eq, clap::Args)]
+#[derive(Debug, clap::Args)]
 pub(super) struct Statements {
     /// Your statement that earlier attempts can no longer upload their file, and why. Required if one still might.
     #[arg(long, value_name = "WORDS")]
-    cannot_upload: Option<String>,
+    pub cannot_upload: Option<String>,
     /// Where the partner's agreement to an overwrite is recorded. Without it, nothing is overwritten.
     #[arg(long, value_name = "REF")]
-    overwrite_agreement: Option<String>,
+    pub overwrite_agreement: Option<String>,
     /// Confirm that the partner has removed the file that was last seen under the final name.
     #[arg(long)]
-    file_removed: bool,
+    pub file_removed: bool,
     /// Refuse if the file may have arrived, a newer one has its name, or the delivery was canceled or is too late.
     #[arg(long)]
-    only_if_unsent: bool,
+    pub only_if_unsent: bool,
     /// Build the file anew with today's data, although the first one is kept.
     #[arg(long)]
-    build_anew: bool,
+    pub build_anew: bool,
 }
 
 impl Statements {
-    pub fn request(self, job: String, reason: String) -> ReplaceJob {
+    fn request(self, job: String, reason: String) -> ReplaceJob {
         let Self { cannot_upload, overwrite_agreement, file_removed, only_if_unsent, build_anew } = self;
         let only_if_settled = false;
         ReplaceJob {
@@ -63,20 +63,11 @@ pub(in crate::cli) struct Replace {
 impl Replace {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let session = backend.open(Role::Api, &self.target.tenant, Some(&self.by)).await?;
-        replace(&session, self.statements.request(self.target.job, self.reason), self.waiting, output).await
+        let created = session.call(self.statements.request(self.target.job, self.reason)).await?;
+        for note in &created.about.notes {
+            output.say(note)?;
+        }
+        let text = format!("Created: {}", created.sentence);
+        self.waiting.after(&session, output, &created, text, &[created.about.replacement]).await
     }
-}
-
-pub(super) async fn replace(
-    session: &Session,
-    request: ReplaceJob,
-    waiting: Waiting,
-    output: Output,
-) -> anyhow::Result<Ended> {
-    let created = session.call(request).await?;
-    for note in &created.about.notes {
-        output.say(note)?;
-    }
-    let text = format!("Created: {}", created.sentence);
-    waiting.after(session, output, &created, text, &[created.about.replacement]).await
 }

@@ -2,21 +2,19 @@
 //! without a job. It never sends a file whose outcome is unknown.
 
 use waybill_api::requests::fields::Words;
-use waybill_api::requests::job_reads::ExplainJob;
 use waybill_api::requests::periods::SendPeriod;
-use waybill_api::requests::replacements::{GiveStandingOrder, ReplaceJob, ReplaceUnsent};
-use waybill_api::requests::rows::ReleaseRows;
-use waybill_operations::Action;
-use waybill_operations::explain::DeliveryState;
-use waybill_rules::job::status::{Role, Status};
+use waybill_api::requests::replacements::{GiveStandingOrder, ReplaceUnsent};
+use waybill_api::verbs as api;
+use waybill_rules::job::status::Role;
 use waybill_store::Timestamp;
 
-use super::replace::{Statements, replace};
+use super::Waiting;
+use super::replace::Statements;
 use super::replace_unsent::replace_unsent;
-use super::{Waiting, offers};
 use crate::cli::arguments::{By, Tenant, UsageError, job_name, timestamp, words};
 use crate::cli::backend::{Backend, Session};
 use crate::cli::output::{Ended, Output};
+use crate::cli::verbs;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Retry {
@@ -29,6 +27,8 @@ pub(in crate::cli) struct Retry {
     /// Only say what would be sent.
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    confirm: verbs::Confirm,
     #[command(flatten)]
     waiting: Waiting,
     #[command(flatten)]
@@ -44,7 +44,7 @@ pub(in crate::cli) struct Retry {
 #[derive(Debug, clap::Args)]
 struct OfDestination {
     /// Retry all failed jobs of this destination of which nothing can have reached the partner.
-    #[arg(long, value_name = "NAME", conflicts_with = "Statements")]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["Statements", "confirm"])]
     destination: Option<String>,
     /// Only those that were created at this time or later.
     #[arg(long, value_name = "TIME", value_parser = timestamp, conflicts_with_all = ["schedule", "automatically"])]
@@ -86,68 +86,28 @@ impl Retry {
     }
 
     async fn one(self, session: &Session, job: String, reason: String, output: Output) -> anyhow::Result<Ended> {
-        let story = session.call(ExplainJob { job }).await?;
-        let sends = |action: &&Action| {
-            matches!(action, Action::Replace { .. } | Action::ReleaseRows { .. } | Action::ReleaseRefusedRows { .. })
+        let Statements { cannot_upload, overwrite_agreement, file_removed, only_if_unsent, build_anew } =
+            self.statements;
+        let (reason, dry_run, confirm) = (Some(Words(reason)), self.dry_run, self.confirm.code);
+        let request = api::Retry {
+            job,
+            reason,
+            cannot_upload,
+            overwrite_agreement,
+            file_removed,
+            only_if_unsent,
+            build_anew,
+            dry_run,
+            confirm,
         };
-        let replaced = match (offers::actions(&story).find(sends), story.delivery.state) {
-            (
-                Some(
-                    action @ (Action::ReleaseRows { job, destination }
-                    | Action::ReleaseRefusedRows { job, destination }),
-                ),
-                _,
-            ) => {
-                if self.statements != Statements::default() || self.waiting.is_asked() {
-                    let text = "refused rows leave with the next file, so this creates no job; give only --reason, then use `waybill partner run`";
-                    return Err(UsageError(text.to_owned()).into());
-                }
-                let request = ReleaseRows {
-                    destination: destination.to_string(),
-                    query: None,
-                    keys: Vec::new(),
-                    key_file: None,
-                    job: Some(job.id.to_string()),
-                    refused: matches!(action, Action::ReleaseRefusedRows { .. }),
-                    anyway: false,
-                    reason: Words(reason),
-                    dry_run: self.dry_run,
-                };
-                return output.done(&session.call(request).await?, "");
+        if self.waiting.is_asked() {
+            let plan = session.call(api::Retry { dry_run: true, ..request.clone() }).await?.about.plan;
+            if !plan.steps.iter().any(|step| step.effect.creates_job()) {
+                let text = "refused rows are sent with the next file, so there is no job to wait for; leave out --wait";
+                return Err(UsageError(text.to_owned()).into());
             }
-            (_, DeliveryState::Unknown | DeliveryState::Found) => {
-                let why = "The partner may have this file, so nothing was created. Settle its outcome first.";
-                return Err(offers::refusal("OutcomeUnknown", why, &story));
-            }
-            (_, DeliveryState::Delivered) => {
-                let is_whole =
-                    story.recommended.is_none() && story.standing.as_ref().is_none_or(|one| one.refused_rows == 0);
-                let again = if is_whole { " `waybill job resend` sends it once more." } else { "" };
-                let why = format!("The file is recorded as delivered, so nothing was created.{again}");
-                return Err(offers::refusal("AlreadyDelivered", &why, &story));
-            }
-            (Some(Action::Replace { job, .. }), _) => job.id.to_string(),
-            // The request knows best why a failed job cannot be replaced, and which file of a set is missing.
-            _ if story.state.starts_with(Status::Failed.as_str())
-                || story.delivery.state == DeliveryState::UnderWay =>
-            {
-                story.job.clone()
-            }
-            _ => return Err(offers::refusal("NotReplaceable", "This job cannot be retried.", &story)),
-        };
-        if self.dry_run {
-            let step = story.next.iter().find(|step| matches!(step.action, Some(Action::Replace { .. })));
-            let Some(step) = step else {
-                return Err(offers::refusal("NotReplaceable", "This job cannot be retried now.", &story));
-            };
-            output.outcome(
-                "DryRun",
-                &format!("Nothing was created. {}", step.means),
-                serde_json::json!({ "job": replaced }),
-            )?;
-            return Ok(Ended::Done);
         }
-        let request = ReplaceJob { only_if_settled: true, ..self.statements.request(replaced, reason) };
-        replace(session, request, self.waiting, output).await
+        let done = session.call(request).await?;
+        self.waiting.after(session, output, &done, verbs::text(&done), &done.about.created_jobs).await
     }
 }

@@ -105,8 +105,7 @@ pub(super) async fn explain(backend: &Backend, command: Explain, output: Output)
         return history(backend, target).await;
     }
     let story = backend.ask(&target.tenant, None, job_reads::ExplainJob { job: target.job }).await?;
-    // A host of an earlier release sends no headline.
-    output.answer(&story, || if full || story.headline.is_empty() { story.in_full() } else { story.in_short() })?;
+    output.answer(&story, || if full { story.in_full() } else { story.in_short() })?;
     Ok(Ended::Done)
 }
 

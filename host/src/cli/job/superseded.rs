@@ -1,6 +1,7 @@
 //! `waybill job reconcile` and `job correct`, which `job settle` has superseded.
 
-use waybill_api::requests::decisions;
+use waybill_api::requests::decisions::{self, CorrectJob, ReconcileJob};
+use waybill_api::requests::fields::job_tag;
 use waybill_operations::Outcome;
 use waybill_rules::job::status::{FailureReason, Status};
 
@@ -52,5 +53,42 @@ impl Correct {
         let from = if self.from == Recorded::Completed { Status::Completed } else { Status::Failed };
         let to = if self.to == Recorded::Completed { Outcome::Completed } else { Outcome::NotDelivered };
         self.deciding.correct(backend, from, to, self.failure, output).await
+    }
+}
+
+impl Deciding {
+    /// Settles an unknown outcome, or closes a job that is held back.
+    async fn reconcile(&self, backend: &Backend, found: Found, output: Output) -> anyhow::Result<Ended> {
+        let request = |attempt, dry_run| ReconcileJob {
+            outcome: found.into(),
+            job: self.target.job.clone(),
+            attempt,
+            reason: self.reason.clone(),
+            evidence: self.evidence.clone(),
+            dry_run,
+        };
+        self.run(backend, output, request).await
+    }
+
+    /// Changes the outcome, if `from` is still recorded.
+    async fn correct(
+        &self,
+        backend: &Backend,
+        from: Status,
+        to: Outcome,
+        failure: Option<FailureReason>,
+        output: Output,
+    ) -> anyhow::Result<Ended> {
+        let request = |attempt, dry_run| CorrectJob {
+            if_match: job_tag(0, from.as_str()),
+            to,
+            failure_reason: failure.map(|code| code.to_string()),
+            job: self.target.job.clone(),
+            attempt,
+            reason: self.reason.clone(),
+            evidence: self.evidence.clone(),
+            dry_run,
+        };
+        self.run(backend, output, request).await
     }
 }

@@ -14,6 +14,7 @@ use waybill_operations::Action;
 use waybill_operations::command_line::command;
 use waybill_operations::explain::DeliveryState;
 use waybill_rules::job::status::{Role, Status};
+use waybill_store::answers::api_results::CommitReply;
 
 use crate::cli::arguments::{OneJob, duration};
 use crate::cli::backend::{Backend, Session};
@@ -46,7 +47,18 @@ pub(super) async fn until_delivered(
     output: Output,
 ) -> anyhow::Result<Ended> {
     let ended = Follower::new(output, true).follow(session, job.clone(), timeout).await?;
-    let state = session.call(JobEvents { job }).await?.delivery.state;
+    let progress = session.call(JobEvents { job }).await?;
+    let state = progress.delivery.state;
+    let problem = match progress.commit_reply {
+        Some(CommitReply::BeingRead) => return Ok(Ended::TryAgain),
+        Some(CommitReply::Refuses) => Some("The partner's reply does not accept all rows"),
+        Some(CommitReply::Unclear) => Some("The partner's reply has not been understood, and may refuse rows"),
+        Some(CommitReply::RefusesNothing) | None => None,
+    };
+    if let Some(problem) = problem {
+        output.remark(&format!("{problem}: {}", command(&Action::Explain(progress.job))))?;
+        return Ok(Ended::Refused);
+    }
     Ok(if state == DeliveryState::Delivered {
         Ended::Done
     } else if state.is_settled() || ended == Ended::Refused {
@@ -90,8 +102,9 @@ impl Follower {
             }
             let progress = session.call(JobEvents { job: followed }).await?;
             let JobProgress { job, delivery, .. } = &progress;
+            let awaits_reply = progress.commit_reply == Some(CommitReply::BeingRead);
             let is_over = progress.settled && delivery.state.is_settled() && delivery.job == job.id;
-            if !self.print_news(&progress, is_over)? || is_over {
+            if !awaits_reply && (!self.print_news(&progress, is_over)? || is_over) {
                 return Ok(Ended::Done);
             }
             followed = delivery.job.to_string();

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 
 /// Where a bundle has the library.
 pub(super) const FOLDER: &str = ".waybill/waybill-guest";
-pub(super) const INTERFACE: &str = include_str!("../../../../wit/0.5.0/partner.wit");
+pub(super) const INTERFACE: &str = include_str!("../../../../wit/0.6.0/partner.wit");
 
 /// Embeds source files of the library, each with its path below `src`.
 macro_rules! sources {
@@ -54,7 +54,7 @@ pub(super) fn refresh(bundle: &Path, sources: &Path) -> anyhow::Result<()> {
 /// The library's files, by their paths in a bundle.
 pub(super) fn files() -> Vec<(String, String)> {
     // In the repository the plugin interface lies two directories up, in one of its versions.
-    let sources = SOURCES.iter().map(|(name, text)| (format!("src/{name}"), text.replace("../../wit/0.5.0", "wit")));
+    let sources = SOURCES.iter().map(|(name, text)| (format!("src/{name}"), text.replace("../../wit/0.6.0", "wit")));
     let others = [
         (".gitignore", "*\n".to_owned()),
         ("Cargo.toml", MANIFEST.replace("@VERSION@", env!("CARGO_PKG_VERSION"))),

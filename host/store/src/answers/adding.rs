@@ -8,6 +8,7 @@ use sqlx::types::Json;
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
 
+use super::verdicts::run_and_judge;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
@@ -75,7 +76,7 @@ pub async fn record(
         their_reason,
         json!(refused)
     );
-    Ok(run!(pool, "record_answer", query.fetch_one)?.0)
+    Ok(run_and_judge!(pool, "record_answer", query)?.0)
 }
 
 /// The query by whose `row_key` the rows of a job's file are named.

@@ -113,3 +113,34 @@ pub async fn add_missing(pool: &Pool, job: Uuid, route: &str, why: &str) -> Resu
     );
     run!(pool, "add_missing_result", query.execute).map(drop)
 }
+
+/// What has become of an API's reply to a commit, where that reply is the answer. Of several, the last of these counts.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum CommitReply {
+    RefusesNothing,
+    /// It cannot be read or matched, or no host has read it within two minutes.
+    Unclear,
+    Refuses,
+    BeingRead,
+}
+
+/// Covers the job's pieces and members too. It is `None` if no reply to a commit is stored.
+pub async fn commit_reply(pool: &Pool, job: Uuid) -> Result<Option<CommitReply>, StoreError> {
+    let query = sqlx::query!(
+        r#"-- store::commit_replies
+           SELECT DISTINCT unread_since > statement_timestamp() - interval '2 minutes' AS is_recent, result, is_understood AS "is_understood!"
+           FROM commit_replies($1)"#,
+        job
+    );
+    let replies = run!(pool, "commit_replies", query.fetch_all)?.into_iter();
+    let states = replies.map(|reply| match (reply.is_recent, reply.result.as_deref()) {
+        (Some(true), _) => CommitReply::BeingRead,
+        (_, Some("partly_accepted" | "refused")) => CommitReply::Refuses,
+        (None, _) if reply.is_understood => CommitReply::RefusesNothing,
+        _ => CommitReply::Unclear,
+    });
+    Ok(states.max())
+}

@@ -4,6 +4,7 @@ use serde::Deserialize;
 use sqlx::types::Json;
 use uuid::Uuid;
 
+use super::verdicts::run_and_judge;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
@@ -31,6 +32,8 @@ pub enum TieOutcome {
     OtherDestination,
     /// The job's file cannot have been at the partner when the answer was seen.
     NotSentBefore,
+    /// The part is a return or an odd record, and names no row of the job's file.
+    NotInFile,
 }
 
 pub async fn tie(pool: &Pool, tie: &Tie<'_>) -> Result<TieOutcome, StoreError> {
@@ -44,7 +47,7 @@ pub async fn tie(pool: &Pool, tie: &Tie<'_>) -> Result<TieOutcome, StoreError> {
         tie.person,
         tie.reason
     );
-    Ok(run!(pool, "tie_answer", query.fetch_one)?.0)
+    Ok(run_and_judge!(pool, "tie_answer", query)?.0)
 }
 
 /// False if the answer did not need a person.
@@ -121,6 +124,10 @@ pub enum ReleaseOutcome {
     BeforeLoss,
     /// The query withholds no rows.
     SendsAll,
+    /// A changed reader has read an answer differently, and nobody has reviewed that.
+    ReadDifferently,
+    /// The file was built under another `row_numbers`, so the partner's numbers may point to the wrong rows.
+    NumberedDifferently,
 }
 
 /// Lets the refused rows of a job leave again. Without a person and a reason, it only counts them.

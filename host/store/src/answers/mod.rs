@@ -10,6 +10,7 @@ pub mod reading;
 mod references;
 mod standing;
 pub mod summaries;
+pub mod verdicts;
 
 pub use references::record_reference;
 pub use standing::{JobStanding, standing_of_job};

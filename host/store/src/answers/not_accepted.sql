@@ -10,7 +10,7 @@ released AS MATERIALIZED (
     SELECT job, one.row_digest FROM unnest($1::uuid[]) AS job, refused_rows_on_record(job) AS one WHERE NOT one.is_current)
 SELECT jsonb_build_object(
            'job', verdict.job, 'about', CASE said.is_group WHEN true THEN 'group' WHEN false THEN 'row' ELSE 'file' END, 'key', said.words,
-           'result', coalesce(said.result, part.file_result), 'code', coalesce(said.code, part.file_code),
+           'row_key', said.row_key, 'result', coalesce(said.result, part.file_result), 'code', coalesce(said.code, part.file_code),
            'reason', CASE WHEN verdict.number IS NULL THEN part.file_reason ELSE said.reason END,
            'is_disputed', verdict.is_disputed, 'is_released', released.job IS NOT NULL,
            'answer', part.answer_id, 'answer_name', (SELECT name FROM answers WHERE id = part.answer_id)) AS "row!: Json<RowVerdict>"

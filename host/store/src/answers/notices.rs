@@ -1,19 +1,21 @@
-//! The statements of an answer that refuse nothing, and that a person must look at.
+//! The records of an answer that a person must review: notices, records that match no job, and the differences of a second reading.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
+use waybill_rules::answers::verdict::PartnerCounts;
 
-use super::read::VerdictSubject;
+use super::read::{VerdictSubject, WhyUntied};
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run_by_index;
+use crate::database::timestamp::Timestamp;
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct AnswerNotice {
-    /// The number of the answer's part, and the job that this is tied to.
+    /// The number of the answer's part, and the job that this is tied to. A difference has the part 0.
     pub part: u32,
     pub job: Option<Uuid>,
     pub delivery_key: Option<String>,
@@ -24,32 +26,60 @@ pub struct AnswerNotice {
     /// The partner's word.
     pub code: String,
     pub reason: Option<String>,
+    pub why_untied: Option<WhyUntied>,
+    /// What a changed reader has read differently. `result` and `code` then say nothing.
+    pub change: Option<ReadingChange>,
+    /// When it did so. The latest differences come first.
+    pub changed_at: Option<Timestamp>,
 }
 
-/// The notices of an answer, or of one of its parts, in their order.
+/// In each case, null means that the reading does not name the row or the file.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum ReadingChange {
+    Row {
+        earlier: Option<AnswerResult>,
+        later: Option<AnswerResult>,
+        /// A later file has the row, which the first reading had refused.
+        was_taken_again: bool,
+    },
+    File {
+        earlier: Option<FileReading>,
+        later: Option<FileReading>,
+    },
+    /// The changed reader cannot read the answer, so the first reading still counts.
+    Unreadable {
+        problem: Option<String>,
+    },
+}
+
+/// What one reading says of a file, apart from the rows that it does not accept.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct FileReading {
+    pub result: Option<AnswerResult>,
+    pub is_incomplete: bool,
+    pub accepts_unnamed_rows: bool,
+    /// How many rows it accepts by name.
+    pub accepted_rows: u64,
+    pub counts: PartnerCounts,
+}
+
+/// The notices of an answer, or of one of its parts, in their order. `all` adds the other records that need a person.
 pub async fn list(
     pool: &Pool,
     answer: Uuid,
     part: Option<u32>,
+    all: bool,
     skip: u32,
     most: u16,
 ) -> Result<Vec<AnswerNotice>, StoreError> {
-    let query = sqlx::query_scalar!(
-        r#"-- store::answer_notices
-           SELECT jsonb_build_object(
-                      'part', page.part, 'job', job_id, 'delivery_key', (SELECT delivery_key FROM export_jobs WHERE id = page.job_id),
-                      'about', CASE said.is_group WHEN true THEN 'group' WHEN false THEN 'row' ELSE 'file' END, 'key', said.words,
-                      'result', coalesce(said.result, file_result), 'code', page.code, 'reason', page.reason) AS "notice!: Json<AnswerNotice>"
-           FROM (SELECT part.number AS part, job_id, file_result, notice.*
-                 FROM answer_parts AS part, LATERAL (SELECT * FROM answer_notices WHERE part_id = part.id OFFSET 0) AS notice
-                 WHERE answer_id = (SELECT id FROM answers WHERE id = $1 AND outcome = 'read') AND coalesce(part.number = $2::bigint, true)
-                 ORDER BY part.number, notice.number OFFSET $3 LIMIT $4) AS page
-           LEFT JOIN LATERAL (SELECT * FROM answer_rows WHERE part_id = page.part_id AND number = page.number LIMIT 1) AS said ON true
-           ORDER BY page.part, page.number"#,
+    let query = sqlx::query_file_scalar!(
+        "src/answers/notices.sql",
         answer,
         part.map(i64::from),
         i64::from(skip),
-        i64::from(most)
+        i64::from(most),
+        all
     );
     Ok(run_by_index!(pool, "answer_notices", query.fetch_all)?.into_iter().map(|Json(notice)| notice).collect())
 }

@@ -44,6 +44,12 @@ pub struct FetchedAnswer {
     pub was_encrypted: bool,
     pub part_count: u64,
     pub untied_parts: u64,
+    /// How many of its records were not understood, or were skipped although they name one of our rows.
+    #[serde(default)]
+    pub odd_records: u64,
+    /// How many things a changed reader has read differently.
+    #[serde(default)]
+    pub differences: u64,
     /// Its notices in a few words, if it has any.
     pub notices: Option<String>,
     /// It is unreadable, has a part that is tied to no job, or has a notice, and nobody has dismissed it.
@@ -55,6 +61,12 @@ pub struct FetchedAnswer {
     pub added_because: Option<String>,
     /// The unreadable answer whose place it takes.
     pub stands_for: Option<Uuid>,
+}
+
+impl FetchedAnswer {
+    pub const fn has_records_to_review(&self) -> bool {
+        self.notices.is_some() || self.untied_parts + self.differences > 0
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -84,11 +96,13 @@ pub async fn list(pool: &Pool, tenants: &[Uuid], filter: Filter, most: u16) -> R
            WITH page AS (SELECT coalesce((SELECT listed_at FROM answers WHERE tenant_id = ANY ($1) AND id = $4), 'infinity') AS until)
            SELECT id AS "id!" FROM unnest($1::uuid[]) AS own, LATERAL (
                (SELECT id, listed_at FROM answers
-                WHERE NOT $3 AND $2::uuid IS NULL AND tenant_id = own AND (listed_at, id) < ((SELECT until FROM page), coalesce($4, own))
+                WHERE NOT $3 AND rereads IS NULL
+                  AND $2::uuid IS NULL AND tenant_id = own AND (listed_at, id) < ((SELECT until FROM page), coalesce($4, own))
                 ORDER BY listed_at DESC, id DESC LIMIT $5)
                UNION ALL
                (SELECT id, listed_at FROM answers
-                WHERE NOT $3 AND destination_id = $2 AND tenant_id = own AND (listed_at, id) < ((SELECT until FROM page), coalesce($4, own))
+                WHERE NOT $3 AND rereads IS NULL
+                  AND destination_id = $2 AND tenant_id = own AND (listed_at, id) < ((SELECT until FROM page), coalesce($4, own))
                 ORDER BY listed_at DESC, id DESC LIMIT $5)
                UNION ALL
                SELECT id, listed_at FROM answers
@@ -132,9 +146,12 @@ async fn described(pool: &Pool, ids: &[Uuid]) -> Result<Vec<FetchedAnswer>, Stor
                       'state', coalesce(outcome, 'reading'), 'problem', problem, 'reader', reader, 'reader_digest', encode(reader_digest, 'hex'),
                       'added_by', added_by, 'added_because', added_because, 'stands_for', stands_for,
                       'signed_by', signed_by, 'was_encrypted', was_encrypted, 'part_count', parts.count, 'untied_parts', parts.untied,
+                      'odd_records', parts.odd, 'differences', (SELECT count(*) FROM answer_differences WHERE answer_id = answer.id),
                       'notices', notices, 'needs_person', needs_person, 'dismissed_by', dismissed_by, 'dismissed_because', dismissed_because) AS "answer!: Json<FetchedAnswer>"
            FROM answers AS answer,
-                LATERAL (SELECT count(*), count(*) FILTER (WHERE job_id IS NULL) AS untied FROM answer_parts WHERE answer_id = answer.id) AS parts
+                LATERAL (SELECT count(*), count(*) FILTER (WHERE job_id IS NULL) AS untied,
+                                coalesce(sum(named_rows) FILTER (WHERE why_untied IN ('unclear', 'skipped')), 0) AS odd
+                         FROM answer_parts WHERE answer_id = answer.id AND grouped_by NOT LIKE 'written off %') AS parts
            WHERE id = ANY ($1) ORDER BY listed_at DESC, id DESC"#,
         ids
     );
@@ -187,6 +204,9 @@ pub struct AnswerPart {
     pub why_untied: Option<WhyUntied>,
     /// The first ten jobs that it fits.
     pub fitting_jobs: Vec<Uuid>,
+    /// Their delivery keys.
+    #[serde(default)]
+    pub fitting_keys: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -201,6 +221,14 @@ pub enum WhyUntied {
     OtherRows,
     /// The database has lost commits since the job's file left, and a forgotten job may fit too.
     AfterLoss,
+    /// A return has the identifier of one of our payments, but not its amount.
+    OtherAmount,
+    /// A bank's entry has the identifier of one of our payments, but is not proven to be its return.
+    UnprovenReturn,
+    /// The reader has not read or not understood these records.
+    Unclear,
+    /// The reader's settings skip these records, although they name our rows.
+    Skipped,
 }
 
 /// The parts of one answer, or those that are tied to some jobs. The untied come first, and the others by their time.
@@ -213,9 +241,10 @@ pub async fn parts(pool: &Pool, answer: Option<Uuid>, jobs: &[Uuid], most: u16) 
                       'notices', (SELECT count(*) FROM answer_notices WHERE part_id = part.id),
                       'refused_groups', (SELECT count(*) FROM answer_rows WHERE part_id = part.id AND result <> 'accepted' AND result = 'refused' AND is_group),
                       'delivery_key', (SELECT delivery_key FROM export_jobs WHERE id = part.job_id), 'tied_by', tied_by, 'decided_by', decided_by,
+                      'fitting_keys', ARRAY(SELECT (SELECT delivery_key FROM export_jobs WHERE id = one) FROM unnest(fitting_jobs) AS one),
                       'decided_because', decided_because, 'why_untied', why_untied, 'fitting_jobs', fitting_jobs) AS "part!: Json<AnswerPart>"
            FROM answer_parts AS part JOIN answers AS answer ON answer.id = part.answer_id
-           WHERE (answer_id = $1 OR job_id = ANY ($2)) AND outcome = 'read'
+           WHERE (answer_id = $1 OR job_id = ANY ($2)) AND outcome = 'read' AND grouped_by NOT LIKE 'written off %'
            ORDER BY job_id IS NOT NULL, listed_at, answer.id, number LIMIT $3"#,
         answer,
         jobs,
@@ -232,6 +261,8 @@ pub struct RowVerdict {
     pub about: VerdictSubject,
     /// The words by which the partner names the row or group. They are removed with the answer's content, and so is the reason.
     pub key: Option<Vec<String>>,
+    /// The row's own key, if the partner names it by a number or another label. It is empty until a balance has found it.
+    pub row_key: Option<Vec<String>>,
     pub result: AnswerResult,
     /// The partner's word for the result.
     pub code: String,

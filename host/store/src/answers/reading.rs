@@ -2,10 +2,12 @@
 
 use uuid::Uuid;
 use waybill_rules::answers::AnswerRules;
+use waybill_rules::answers::returns::{Amount, SentPayment};
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::policy::Upload;
 
 use super::fetching::Round;
+use super::verdicts::run_and_judge;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
@@ -19,20 +21,24 @@ pub struct UnreadAnswer {
     pub content: Option<Upload>,
     /// The length of each page, if it comes from an API.
     pub page_bytes: Vec<i64>,
+    /// It stands for a kept answer that a changed reader is to read again.
+    pub is_rereading: bool,
 }
 
 /// Returns the answers that were never read to their end, oldest first. Unreadable ones are among them when a person
-/// has asked for the round, or when the rules have changed.
+/// has asked for the round, or when the rules have changed. Second readings come last.
 pub async fn unread(pool: &Pool, round: Round, digest: &str) -> Result<Vec<UnreadAnswer>, StoreError> {
     const ACT: &str = "unread_answers";
     let query = sqlx::query!(
         "-- store::unread_answers
-         SELECT id, name, page_bytes, describe_upload(upload_id) AS content FROM answers
+         SELECT id, name, page_bytes, rereads,
+                describe_upload(coalesce(upload_id, (SELECT upload_id FROM answers AS kept WHERE id = answers.rereads))) AS content
+         FROM answers
          WHERE destination_id = $1 AND (needs_person OR read_at IS NULL)
            AND (read_at IS NULL OR (outcome = 'unreadable' AND CASE
                    -- An answer that a restore has lost is read once it is fetched again.
                    WHEN rules IS NULL THEN upload_id IS NOT NULL ELSE $2 OR rules ->> 'digest' <> $3 END))
-         ORDER BY listed_at",
+         ORDER BY rereads IS NOT NULL, listed_at",
         round.destination,
         round.was_requested,
         digest
@@ -41,7 +47,13 @@ pub async fn unread(pool: &Pool, round: Round, digest: &str) -> Result<Vec<Unrea
     rows.map(|row| {
         let content = row.content.map(serde_json::from_value).transpose();
         let content = content.map_err(|error| StoreError::unreadable(ACT, error))?;
-        Ok(UnreadAnswer { id: row.id, name: row.name, page_bytes: row.page_bytes.unwrap_or_default(), content })
+        Ok(UnreadAnswer {
+            id: row.id,
+            name: row.name,
+            page_bytes: row.page_bytes.unwrap_or_default(),
+            content,
+            is_rereading: row.rereads.is_some(),
+        })
     })
     .collect()
 }
@@ -89,6 +101,63 @@ pub struct RecordedFinding {
     pub code: String,
     pub reason: Option<String>,
     pub is_notice: bool,
+    pub is_warning: bool,
+    /// It is set if the host has matched the finding itself, together with one of the next two fields.
+    pub fitting_jobs: Option<Vec<Uuid>>,
+    pub tied_by: Option<String>,
+    pub why_untied: Option<String>,
+}
+
+/// The identifiers in a record that may be about one of our rows.
+pub struct RecordIdentifiers {
+    /// The digest of what names the row.
+    pub digest: Option<Uuid>,
+    /// The digest of the row's key, if the record has that beside a label.
+    pub key: Option<Uuid>,
+    pub quote: Option<String>,
+}
+
+/// For each record, the payments that had been sent under its identifiers when the answer was seen.
+pub async fn payments_named(
+    pool: &Pool,
+    reading: Reading,
+    records: &[RecordIdentifiers],
+) -> Result<Vec<Vec<SentPayment>>, StoreError> {
+    let mut found = vec![Vec::new(); records.len()];
+    let (digests, keys, quotes): (Vec<_>, Vec<_>, Vec<_>) =
+        records.iter().map(|one| (one.digest, one.key, one.quote.as_deref())).collect();
+    let query = sqlx::query!(
+        r#"-- store::payments_named
+           SELECT number AS "number!", job AS "job!", is_exact AS "is_exact!", is_quoted AS "is_quoted!", was_refused AS "was_refused!", amount, currency
+           FROM payments_named($1, $2, $3, $4)"#,
+        reading.answer,
+        digests as _,
+        keys as _,
+        quotes as _
+    );
+    for row in run!(pool, "payments_named", query.fetch_all)? {
+        if let Some(payments) = usize::try_from(row.number).ok().and_then(|number| found.get_mut(number)) {
+            let amount = row.amount.map(|value| Amount { value, currency: row.currency });
+            payments.push(SentPayment {
+                job: row.job,
+                is_exact: row.is_exact,
+                is_quoted: row.is_quoted,
+                was_refused: row.was_refused,
+                amount,
+            });
+        }
+    }
+    Ok(found)
+}
+
+/// Lets the first reading of an answer stand.
+pub async fn discard_rereading(pool: &Pool, rereading: Uuid) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::discard_rereading
+         SELECT FROM discard_rereading($1)",
+        rereading
+    );
+    run!(pool, "discard_rereading", query.execute).map(drop)
 }
 
 /// Adds findings with consecutive numbers, and ties them. False if another reading has begun.
@@ -141,7 +210,7 @@ pub async fn finish(pool: &Pool, reading: Reading, end: &ReadingEnd) -> Result<b
         signer,
         was_encrypted
     );
-    run!(pool, "finish_reading", query.fetch_one)
+    run_and_judge!(pool, "finish_reading", query)
 }
 
 /// The key of a delivery that one of these words names, or that had one of these rows.

@@ -66,6 +66,13 @@ pub struct Standing {
     /// The first answer with such a notice that nobody has dismissed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answer_with_notices: Option<Uuid>,
+    /// An answer that a changed reader has read differently. No refused row is sent again until it is dismissed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub answer_with_differences: Option<Uuid>,
+    /// The job's history may have answers as an earlier reading understood them, which no longer count.
+    pub was_read_differently: bool,
+    /// An answer has something unclear that may be about any row, so the unnamed rows stay open.
+    pub has_unplaced_doubts: bool,
 }
 
 /// What the partner's silence means for the rows that no answer names.

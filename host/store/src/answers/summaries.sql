@@ -20,7 +20,8 @@ SELECT jsonb_build_object('asked', asked.id, 'job', job.id, 'standing', jsonb_st
            'answer', (SELECT name FROM answers WHERE id = said.answer_id), 'answered_at', said.answered_at, 'added_by', answers_added_by(said.job_id),
            'awaited_until', awaited.until, 'period_seconds', coalesce(extract(epoch FROM awaited.period)::bigint, asked.period_seconds),
            'silence', silence, 'notices', notices.total, 'answer_with_notices', notices.open_answer,
-           'is_overdue', awaited.until < statement_timestamp()))) AS "file!: Json<FileStanding>"
+           'was_read_differently', was_read_differently(job.id), 'has_unplaced_doubts', said.has_unplaced_doubts,
+           'answer_with_differences', answer_with_differences(job.id), 'is_overdue', awaited.until < statement_timestamp()))) AS "file!: Json<FileStanding>"
 FROM asked
 CROSS JOIN LATERAL (SELECT asked.id
                     UNION ALL
@@ -39,4 +40,4 @@ LEFT JOIN LATERAL (SELECT sent_at + period AS until, period FROM answer_waits(jo
                      AND (job.status = 'Completed' OR NOT EXISTS (
                          SELECT FROM export_attempt_events WHERE job_id = job.id AND detail @> '{"api": {"awaits_result": true}}' OFFSET 0))
                    ORDER BY period LIMIT 1) AS awaited ON true
-WHERE said.job_id IS NOT NULL OR awaited.until IS NOT NULL OR silence IS NOT NULL
+WHERE said.job_id IS NOT NULL OR awaited.until IS NOT NULL OR silence IS NOT NULL OR was_read_differently(job.id)

@@ -160,6 +160,7 @@ async fn prepare_session(
         ""
     };
     // No statement here runs long enough to gain by being compiled, or by parallel workers.
+    // With `waybill.release`, the SQL of a later release can recognize this host during a rolling upgrade.
     let settings = format!(
         "SET default_transaction_isolation = 'read committed'; SET statement_timeout = {}; SET jit = off; \
          SET max_parallel_workers_per_gather = 0; \

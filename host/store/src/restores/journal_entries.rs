@@ -13,6 +13,9 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
+/// `journal_requests` ends a page after this many write-offs.
+const FEWEST_IN_FULL_PAGE: usize = 16;
+
 /// Writes the digests of the rows in a job's file. Call it before the publish fence, so that the publish follows that at once.
 pub async fn journal_rows(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<(), StoreError> {
     let Some(witness) = pool.witness() else { return Ok(()) };
@@ -70,13 +73,19 @@ pub async fn journal_witness(pool: &Pool) -> Result<(), StoreError> {
 }
 
 pub(super) async fn journal_requests(pool: &Pool, journal: Uuid) -> Result<(), StoreError> {
+    while copy_requests(pool, journal).await? {}
+    Ok(())
+}
+
+/// Returns true if more may be waiting.
+async fn copy_requests(pool: &Pool, journal: Uuid) -> Result<bool, StoreError> {
     let query = sqlx::query!(
         r#"-- store::journal_requests
            SELECT last_id, requests AS "lines!: Json<Vec<Line>>" FROM journal_requests($1)"#,
         journal
     );
     let next = run!(pool, "journal_requests", query.fetch_one)?;
-    let Some((witness, last)) = pool.witness().zip(next.last_id) else { return Ok(()) };
+    let Some((witness, last)) = pool.witness().zip(next.last_id) else { return Ok(false) };
     witness.journal.append(&next.lines).await?;
     let query = sqlx::query!(
         "-- store::note_copied_requests
@@ -84,7 +93,7 @@ pub(super) async fn journal_requests(pool: &Pool, journal: Uuid) -> Result<(), S
         journal,
         last
     );
-    run!(pool, "note_copied_requests", query.execute).map(drop)
+    run!(pool, "note_copied_requests", query.execute).map(|_| next.lines.len() >= FEWEST_IN_FULL_PAGE)
 }
 
 fn line(job: Uuid, attempt: Uuid, part: &str, content: String) -> Result<Line, StoreError> {

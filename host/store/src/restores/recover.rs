@@ -35,6 +35,9 @@ pub struct RestoreEvidence {
     pub ended_jobs: Vec<Uuid>,
     /// How many periods of schedules have no job afterwards.
     pub open_periods: u64,
+    /// How many rows are written off or skipped again, as they were in the lost time.
+    #[serde(default)]
+    pub written_off_rows: u64,
     /// False if a journal is missing. A person must then state the rest.
     pub ends_hold: bool,
     /// The destinations whose jobs go on once the partner's answers are read, if each answer fits a delivery.

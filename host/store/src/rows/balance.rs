@@ -30,7 +30,7 @@ pub struct RowTally {
     pub standing: RowStanding,
     pub currency: Option<String>,
     pub rows: u64,
-    /// The exact sum of their amounts at the source, if the query names an amount.
+    /// The exact sum, if the query names an amount. A row that is in a file counts with the amount that it has there.
     pub sum: Option<String>,
     /// Under `send = "once"`: how many have other values than when they left.
     pub with_other_values: u64,
@@ -41,6 +41,8 @@ pub struct BalancedChunk {
     pub tallies: Vec<RowTally>,
     /// The rows that no file has, counted from 1.
     pub found_places: Vec<usize>,
+    /// By their places, the amount and currency with which rows were sent that now have others.
+    pub changed_amounts: BTreeMap<usize, (String, String)>,
 }
 
 /// The scopes of the jobs that have delivered within this time, and that of the last one. The newest come first.
@@ -113,14 +115,26 @@ pub async fn compare(
     Ok(run!(pool, "balance_rows", query.fetch_one)?.0)
 }
 
-pub async fn name_debts(pool: &Pool, batch: i64, names: &BTreeMap<Uuid, Vec<&str>>) -> Result<(), StoreError> {
+/// Keeps a build from taking those of these rows that are neither sent nor owed, and returns them.
+pub async fn report_old_rows(pool: &Pool, batch: i64, keys: &[Uuid], digests: &[i64]) -> Result<Vec<Uuid>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::report_old_rows
+           SELECT report_old_rows($1, $2, $3) AS "keys!""#,
+        batch,
+        keys,
+        digests
+    );
+    run!(pool, "report_old_rows", query.fetch_one)
+}
+
+pub async fn name_rows(pool: &Pool, batch: i64, names: &BTreeMap<Uuid, Vec<&str>>) -> Result<(), StoreError> {
     let query = sqlx::query!(
-        "-- store::name_debts
-         SELECT FROM name_debts($1, $2)",
+        "-- store::name_rows
+         SELECT FROM name_rows($1, $2)",
         batch,
         Json(names) as _
     );
-    run!(pool, "name_debts", query.execute).map(drop)
+    run!(pool, "name_rows", query.execute).map(drop)
 }
 
 pub async fn finish(pool: &Pool, batch: i64) -> Result<(), StoreError> {

@@ -55,6 +55,18 @@ pub async fn standing(pool: &Pool, record: i32, keys: &[Uuid], digests: &[i64]) 
     run!(pool, "standing_of_rows", query.fetch_one)
 }
 
+/// For each of these rows, whether it may still be sent.
+pub async fn unsent(pool: &Pool, record: i32, keys: &[Uuid], digests: &[i64]) -> Result<Vec<bool>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::unsent_rows
+           SELECT ARRAY(SELECT one <> 'sent' FROM unnest(judge_rows($1, $2, $3)) AS one) AS "unsent!""#,
+        record,
+        keys,
+        digests
+    );
+    run!(pool, "unsent_rows", query.fetch_one)
+}
+
 /// The digests of the rows of a record that are in a job's file, and that were neither returned nor released.
 pub async fn keys_in_file(pool: &Pool, record: i32, job: Uuid) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
@@ -133,6 +145,7 @@ pub enum RowsDecision {
     /// They go into the next file.
     Owed,
     /// They go into no file, because the partner has them in another way or does not need them.
+    #[serde(alias = "written-off")]
     WrittenOff,
     /// They stay owed, and each goes into a file only once its values have changed or a person releases it.
     Held,
@@ -193,18 +206,73 @@ pub async fn decide_balanced_rows(
 pub async fn withheld_debts(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::withheld_debts
-           SELECT withheld_debts($1) AS "answer!""#,
+           SELECT owed_among($1, false) AS "answer!""#,
         keys
     );
     run!(pool, "withheld_debts", query.fetch_one)
 }
 
-/// True if one of these rows is on record or owed.
-pub async fn knows_any(pool: &Pool, keys: &[Uuid]) -> Result<bool, StoreError> {
+/// Those of these rows that are neither in the ledger nor owed.
+pub async fn unknown(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
-        r#"-- store::knows_any_row
-           SELECT knows_any_row($1) AS "answer!""#,
+        r#"-- store::unknown_rows
+           SELECT unknown_rows($1) AS "answer!""#,
         keys
     );
-    run!(pool, "knows_any_row", query.fetch_one)
+    run!(pool, "unknown_rows", query.fetch_one)
+}
+
+/// Makes jobs wait until a person has confirmed the ledger.
+pub async fn doubt(pool: &Pool, record: i32) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::doubt_ledger
+         SELECT FROM doubt_ledger($1)",
+        record
+    );
+    run!(pool, "doubt_ledger", query.execute).map(drop)
+}
+
+/// The digests of the rows of a ledger that the partner has refused with this whole file, and has accepted in no other.
+pub async fn keys_in_refused_file(pool: &Pool, record: i32, job: Uuid) -> Result<Vec<Uuid>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::keys_in_refused_file
+           SELECT key AS "key!" FROM refused_entries($2, true) WHERE (SELECT record_id FROM row_batches WHERE id = batch_id) = $1"#,
+        record,
+        job
+    );
+    run!(pool, "keys_in_refused_file", query.fetch_all)
+}
+
+pub async fn note_refusals_written_off(
+    pool: &Pool,
+    job: Uuid,
+    is_whole: bool,
+    by: &str,
+    reason: &str,
+) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::note_refusals_written_off
+         SELECT FROM note_refusals_written_off($1, $2, $3, $4)",
+        job,
+        is_whole,
+        by,
+        reason
+    );
+    run!(pool, "note_refusals_written_off", query.execute).map(drop)
+}
+
+/// Waits until a journal has all write-offs. False if no host has copied them in this time.
+pub async fn await_journal(pool: &Pool, within: std::time::Duration) -> Result<bool, StoreError> {
+    let began = tokio::time::Instant::now();
+    loop {
+        let query = sqlx::query!(
+            r#"-- store::write_offs_await_journal
+               SELECT is_awaited AS "is_awaited!", has_worker AS "has_worker!" FROM write_offs_await_journal()"#
+        );
+        let now = run!(pool, "write_offs_await_journal", query.fetch_one)?;
+        if !(now.is_awaited && now.has_worker && began.elapsed() < within) {
+            return Ok(!now.is_awaited);
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+    }
 }

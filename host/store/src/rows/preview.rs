@@ -14,6 +14,8 @@ pub struct PreviewedRecord {
     pub id: i32,
     pub secret: Json<Sha256>,
     pub delivered_until: OffsetDateTime,
+    /// What that would be without the owed rows.
+    pub watermark: OffsetDateTime,
     /// The version in force has the same `row_key` and `send`.
     pub is_in_force: bool,
     pub waits: Option<Json<RowsWait>>,
@@ -32,6 +34,7 @@ pub async fn record(
         r#"-- store::previewed_record
            SELECT id, to_jsonb(encode(secret, 'hex')) AS "secret!: _",
                   delivered_until(id, sha256(secret || convert_to($5, 'UTF8'))) AS "delivered_until!",
+                  watermark(id, sha256(secret || convert_to($5, 'UTF8'))) AS "watermark!",
                   retired_at IS NULL AND to_jsonb(send) = $4 AS "is_in_force!",
                   to_jsonb(why_rows_wait(destination_id)) AS "waits: _"
            FROM row_records WHERE destination_id = $1 AND query = $2 AND row_key = $3"#,
@@ -55,6 +58,16 @@ pub async fn due(pool: &Pool, record: i32, keys: &[Uuid], digests: &[i64]) -> Re
         digests
     );
     Ok(run!(pool, "due_rows", query.fetch_one)?.into_iter().map(i32::cast_unsigned).collect())
+}
+
+/// Those of these rows that a build may reach back for.
+pub async fn owed(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::due_debts
+           SELECT owed_among($1, true) AS "keys!""#,
+        keys
+    );
+    run!(pool, "due_debts", query.fetch_one)
 }
 
 /// Counts these rows, those of them that the record has, and those of the latter whose values have changed.

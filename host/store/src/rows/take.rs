@@ -75,6 +75,9 @@ pub struct BegunQuery {
     pub secret: Sha256,
     #[serde(with = "time::serde::rfc3339")]
     pub delivered_until: OffsetDateTime,
+    /// What `:delivered_until` would be without the owed rows. `None` if no row is owed.
+    #[serde(with = "time::serde::rfc3339::option")]
+    pub watermark: Option<OffsetDateTime>,
     /// For the replacement of a file that may have arrived: how many rows that file has.
     pub must_repeat: Option<u32>,
     /// How many owed rows an earlier build has failed on.

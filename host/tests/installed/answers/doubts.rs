@@ -126,7 +126,7 @@ fn report(key: &str, status: &str, block: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_refusal_of_the_whole_file_is_raised_and_hides_no_acceptance() -> anyhow::Result<()> {
+async fn ans_01_a_refusal_of_the_whole_file_is_raised_and_hides_no_acceptance() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(&acme, "builtin = 'pain002'\nname = 'out/*.xml'\nunnamed_rows = 'accepted'", "")?;
     let _host = acme.host().await?;

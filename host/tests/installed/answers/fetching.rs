@@ -10,7 +10,7 @@ use crate::files::openpgp::gpg;
 use crate::rows::{payments, sql};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn nothing_of_an_unreadable_answer_counts_until_the_bundle_can_read_it() -> anyhow::Result<()> {
+async fn ans_03_nothing_of_an_unreadable_answer_counts_until_the_bundle_can_read_it() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*.csv'", BY_FILE)?;
     let _host = acme.host().await?;

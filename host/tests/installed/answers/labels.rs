@@ -3,7 +3,7 @@
 use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::KEEPS;
 
-use super::{BY_FILE, MANIFEST, answer, read_answers};
+use super::{BY_FILE, MANIFEST, answer, read_answers, revise};
 use crate::rows::{payments, sql};
 
 const DESTINATIONS: &str = "partners/acme/destinations.toml";
@@ -40,7 +40,11 @@ async fn a_line_finds_its_row_in_a_part_past_withheld_and_bad_rows_but_not_past_
     assert_eq!(refused(&acme), [4]);
     acme.ok(&format!("waybill answer tie {id} --job a --reason asked"));
     assert_eq!(refused(&acme), [4, 6]);
-    acme.run("waybill job answers a").says(0, &["line 2", "line 3"]);
+    acme.run("waybill job answers a").says(0, &["line 2", "line 3", "waybill partner balance"]);
+    acme.run("waybill partner balance acme").says(4, &["2 refused"]);
+    acme.run("waybill job answers a").says(0, &["line 2 (key 6)", "line 3 (key 4)"]);
+    revise(&acme, "row_numbers = 'line'", "row_numbers = 'row'").await?;
+    acme.run("waybill job retry a --reason corrected").says(4, &["row_numbers has changed"]);
     Ok(())
 }
 

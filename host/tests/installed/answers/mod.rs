@@ -9,9 +9,12 @@ mod judged;
 mod labels;
 mod notices;
 mod opening;
+mod records;
+mod rereading;
 mod returns;
 mod sepa;
 mod several;
+mod shared_account;
 mod told;
 mod tying;
 
@@ -38,4 +41,14 @@ pub(super) async fn answer(acme: &SftpPartner, name: &str, content: impl Into<Ve
     let read =
         format!("psql $DB -Atc \"SELECT 'read', id FROM answers WHERE name = 'out/{name}' AND read_at IS NOT NULL\"");
     Ok(acme.until(&read, "read|").await?.stdout.trim().trim_start_matches("read|").to_owned())
+}
+
+/// Edits the manifest under a running host, which has read the kept answers again when this returns.
+async fn revise(acme: &SftpPartner, old: &str, new: &str) -> anyhow::Result<()> {
+    let (manifest, revision) = (acme.read(MANIFEST)?, acme.count("destination_versions") + 1);
+    assert!(manifest.contains(old), "{manifest}");
+    let raised = manifest.replace(&format!("revision = {}", revision - 1), &format!("revision = {revision}"));
+    std::fs::write(acme.path(MANIFEST), raised.replace(old, new))?;
+    let state = "SELECT 'revision', revision, (SELECT count(rereads) FROM answers) FROM destinations";
+    acme.until(&format!("psql $DB -Atc \"{state}\""), &format!("revision|{revision}|0")).await.map(drop)
 }

@@ -28,7 +28,7 @@ async fn a_notice_needs_a_person_until_it_is_dismissed_and_its_reason_is_content
     acme.run("waybill row find 1").says(0, &["accepted it (ok)", "booked late"]);
     reader.get("/v1/events?cursor=start").is(200, &["answer.needs_person"]);
     acme.admin.get("/").is(200, &["a notice (C01)"]);
-    acme.admin.get("/jobs/pay").is(200, &["Show the notices"]);
+    acme.admin.get("/jobs/pay").is(200, &["Show the records to review"]);
     acme.admin.get(&format!("/answers/{id}/notices")).is(200, &["new account"]);
 
     acme.run("waybill job retry pay --reason notice").says(4, &[]);

@@ -6,12 +6,12 @@ use waybill_tests::{SftpPartner, repository};
 use super::{MANIFEST, answer};
 use crate::rows::{dump_while_stopped, sql, state};
 
-fn example(path: &str) -> String {
+pub(super) fn example(path: &str) -> String {
     std::fs::read_to_string(repository().join("plugins/bundles").join(path)).unwrap()
 }
 
 /// Gives acme an example's template and readers, and the payments `R-1001` of 10.00 and `R-1002` of 20.00.
-fn bank(acme: &SftpPartner, name: &str, template: &str, send: &str) -> anyhow::Result<()> {
+pub(super) fn bank(acme: &SftpPartner, name: &str, template: &str, send: &str) -> anyhow::Result<()> {
     sql(
         acme,
         "CREATE SCHEMA source; CREATE TABLE source.payments AS SELECT 'R-100' || n AS id, 'Ann' AS name, n * 10.00 AS amount, \
@@ -34,15 +34,16 @@ fn bank(acme: &SftpPartner, name: &str, template: &str, send: &str) -> anyhow::R
     Ok(std::fs::write(acme.path(MANIFEST), manifest)?)
 }
 
-fn ach_return(trace: u32) -> String {
-    let id = if trace == 2 { "R-1002" } else { "R-1001" };
+pub(super) fn ach_return(trace: u32) -> String {
+    let (id, cents) = if trace == 2 { ("R-1002", "002000") } else { ("R-1001", "001000") };
     example("nacha/tests/answers/return.ach")
         .replace("E-1001", id)
+        .replace("120010", cents)
         .replace("091000010000001", &format!("09100001{trace:07}"))
 }
 
 /// The id and the end of the trace number of each entry in a file.
-async fn entries(acme: &SftpPartner, key: &str) -> anyhow::Result<Vec<String>> {
+pub(super) async fn entries(acme: &SftpPartner, key: &str) -> anyhow::Result<Vec<String>> {
     acme.delivered(key).await?;
     let file = String::from_utf8(acme.server.read(&format!("/{key}.csv")).unwrap())?;
     Ok(file
@@ -126,7 +127,8 @@ async fn the_only_payment_of_an_accepted_file_comes_back_and_no_change_sends_it_
     acme.delivered("first").await?;
     answer(&acme, "status-1.xml", ACCEPTED).await?;
     acme.run("waybill row find R-1001").says(0, &["accepted it"]);
-    answer(&acme, "return-1.xml", example("sepa/tests/answers/return.xml")).await?;
+    answer(&acme, "return-1.xml", example("sepa/tests/answers/return.xml").replace("EUR\">1200.10", "USD\">10"))
+        .await?;
     acme.run("waybill row find R-1001").says(0, &["refused it (AC06)"]);
 
     sql(&acme, "UPDATE source.payments SET purpose = 'Returned'");
@@ -137,7 +139,8 @@ async fn the_only_payment_of_an_accepted_file_comes_back_and_no_change_sends_it_
     acme.delivered("third").await?;
     let has_it = |name| String::from_utf8(acme.server.read(name).unwrap()).unwrap().contains("R-1001");
     assert_eq!(["/second.csv", "/third.csv"].map(has_it), [false, true]);
-    answer(&acme, "return-1-again.xml", example("sepa/tests/answers/return.xml")).await?;
+    answer(&acme, "return-1-again.xml", example("sepa/tests/answers/return.xml").replace("EUR\">1200.10", "USD\">10"))
+        .await?;
     assert_eq!(state(&acme, "third"), "delivered");
     Ok(())
 }

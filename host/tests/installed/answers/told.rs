@@ -13,7 +13,7 @@ const CSV: &str = "builtin = 'csv'\nname = 'out/*.csv'";
 const HEADER: &str = "file,row,result,reason\n";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_partly_accepted_file_is_never_sent_again_and_its_reasons_are_content() -> anyhow::Result<()> {
+async fn ans_01_a_partly_accepted_file_is_never_sent_again_and_its_reasons_are_content() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "keep_files = '1d'").await?;
     add(&acme, 3);
     read_answers(&acme, CSV, BY_FILE)?;

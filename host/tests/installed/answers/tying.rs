@@ -27,7 +27,7 @@ async fn answers_add_up_over_time_and_only_refused_rows_leave_again() -> anyhow:
     acme.run("waybill status").says(4, &["pay"]);
     acme.run(&format!("waybill job correct pay --from completed --to failed {DECIDED}")).says(4, &["job retry"]);
 
-    acme.ok("waybill job retry pay --reason mended").says(0, &["1 row"]);
+    acme.ok("waybill job retry pay --reason fixed").says(0, &["1 refused row"]);
     acme.delivered("again").await?;
     assert_eq!(ids(&acme, "again"), [3]);
     acme.until("waybill status; echo ended with $?", "ended with 0").await?;
@@ -35,7 +35,7 @@ async fn answers_add_up_over_time_and_only_refused_rows_leave_again() -> anyhow:
     // A later refusal counts, and the old one does not release its row a second time.
     answer(&acme, "3.csv", "file,row,result,reason\npay,2,rejected,returned\n").await?;
     acme.run("waybill job explain pay").says(0, &["2 of 4 accepted"]);
-    acme.ok("waybill job retry pay --reason mended");
+    acme.ok("waybill job retry pay --reason fixed");
     acme.delivered("third").await?;
     assert_eq!(ids(&acme, "third"), [2]);
 
@@ -52,10 +52,12 @@ async fn answers_add_up_over_time_and_only_refused_rows_leave_again() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_answer_that_fits_no_job_or_several_waits_for_a_person() -> anyhow::Result<()> {
+async fn ans_02_an_answer_that_fits_no_job_or_several_waits_for_a_person() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "all", "serial = { first = 1 }").await?;
     read_answers(&acme, CSV, "delivery_column = 'file'\nresult_column = 'result'")?;
     let _host = acme.host().await?;
+    // The first listing passes over the files that it finds, so it must be over.
+    acme.ok("waybill answer fetch acme --wait");
     // It was there before the job, so it cannot be about it.
     acme.server.put("/out/old.csv", "file,result\n2,rejected\n")?;
     acme.ok("waybill answer fetch acme");
@@ -87,7 +89,8 @@ async fn an_answer_that_fits_no_job_or_several_waits_for_a_person() -> anyhow::R
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn rows_tie_an_answer_and_settle_an_unknown_outcome() -> anyhow::Result<()> {
     let acme = payments(&[], "once", "").await?;
-    read_answers(&acme, CSV, "row_columns = 'row'\nresult_column = 'result'")?;
+    // This partner compresses only its large answers.
+    read_answers(&acme, &format!("{CSV}\nunpack = 'gzip'"), "row_columns = 'row'\nresult_column = 'result'")?;
     let _host = acme.host().await?;
     acme.delivered("first").await?;
     add(&acme, 3);

@@ -23,16 +23,16 @@ fn name_by_number(acme: &SftpPartner) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_held_job_is_not_rejected_edited_or_called_late() -> anyhow::Result<()> {
-    let acme = SftpPartner::new(&[KEEPS]).await?;
+    let acme = SftpPartner::with_clock(&[KEEPS]).await?;
     let host = acme.host().await?;
     acme.ok("waybill destination pause acme --reason backup");
-    let soon = in_seconds(&acme, 12);
+    let soon = in_seconds(&acme, 120);
     let job = acme.create(&format!("late --not-after {soon} --deadline {soon}"));
     acme.ok(&format!("{DUMP}; waybill destination enable acme --reason backup"));
     acme.becomes(&job, "Completed").await?;
     host.stop();
     acme.ok(RESTORE);
-    acme.until(&format!("psql $DB -Atc \"SELECT 'passed' WHERE now() > '{soon}'\""), "passed").await?;
+    acme.database.pass("120 seconds").await?;
 
     let host = acme.host().await?;
     // The wake-up that the backup has may be deferred.

@@ -2,7 +2,7 @@
 
 mod costs;
 mod holds;
-mod recoveries;
+pub mod recoveries;
 mod released;
 mod released_host;
 mod restores;

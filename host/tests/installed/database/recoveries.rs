@@ -2,7 +2,7 @@
 
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
-use waybill_tests::{CommandOutput, Process, SftpPartner};
+use waybill_tests::{CommandOutput, Process, SftpPartner, wait};
 
 use crate::answers::{BY_FILE, answer, read_answers};
 use crate::rows::{add, dump_while_stopped, ids, payments};
@@ -11,6 +11,7 @@ const RULES: &str = "serial = { first = 1 }\n[[destination.schedule]]\nname = 'y
 
 /// A partner with rows, numbers, a schedule and answers. Its files are called `NUMBER.csv`.
 async fn bank() -> anyhow::Result<SftpPartner> {
+    wait::clear_of_new_year().await;
     let acme = payments(&[KEEPS], "once", RULES).await?;
     acme.edit("partners/acme/partner.toml", "final = \"{key}.csv\"", "final = \"*.csv\"");
     acme.edit("partners/acme/partner.toml", "{key}.csv", "{serial}.csv");
@@ -35,13 +36,13 @@ async fn run_with(acme: &SftpPartner, row: u32) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn restore(acme: &SftpPartner) -> anyhow::Result<Process> {
+pub async fn restore(acme: &SftpPartner) -> anyhow::Result<Process> {
     acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql; waybill database restored --reason backup");
     acme.serve(&["acme"]).await
 }
 
 /// Shows the plan, and runs the command with which that ends.
-fn recover(acme: &SftpPartner) -> CommandOutput {
+pub fn recover(acme: &SftpPartner) -> CommandOutput {
     let plan = acme.run("waybill database recover").says(4, &["Nothing was changed"]);
     acme.run(plan.stdout.rsplit("this plan: ").next().unwrap())
 }

@@ -1,53 +1,110 @@
-//! A host of the latest release runs on while this program migrates its database, and then beside a new host.
+//! Upgrades from the real program of the latest release.
 
 use waybill_tests::sftp_partner::KEEPS;
-use waybill_tests::{Database, Installation, SftpPartner, repository};
+use waybill_tests::sftp_server::{Action, When};
+use waybill_tests::{Database, Installation, Process, SftpPartner, repository, wait};
 
+use super::recoveries::recover;
 use crate::rows::{add, ids, with_payments};
+
+fn released() -> String {
+    repository().join("target/released/waybill").display().to_string()
+}
+
+async fn start_released_host(acme: &SftpPartner) -> anyhow::Result<Process> {
+    let host = acme.start(&format!("exec {} serve", released()))?;
+    host.logs("the bundle is served").await.map(|()| host)
+}
+
+/// Adds a row to the source, and has the released program create a job.
+fn create_with_row(acme: &SftpPartner, key: &str, row: u32) {
+    add(acme, row);
+    acme.ok(&format!("{} job create --destination acme --key {key}", released()));
+}
+
+/// An installation of the latest release, whose host has delivered the rows 1 to 3 as `first`.
+async fn released_installation() -> anyhow::Result<(SftpPartner, Process)> {
+    let database = Database::empty("UTF8").await?;
+    Installation::on(&database)?.ok(&format!("{} migrate --admin-url $DB", released()));
+    let acme = with_payments(SftpPartner::on(database, &[KEEPS]).await?, "once", "");
+    acme.edit("waybill.toml", "lease_seconds = 60", "lease_seconds = 10, shutdown_seconds = 10");
+    let host = start_released_host(&acme).await?;
+    create_with_row(&acme, "first", 3);
+    acme.completes(1).await?;
+    Ok((acme, host))
+}
+
+/// Migrates while the partner delays its reply to `request`. The interrupted job must end in `state`.
+async fn migrate_during(request: Action, replies_in_time: bool, state: &str) -> anyhow::Result<()> {
+    let (acme, mut old_host) = Box::pin(released_installation()).await?;
+    let reply = acme.server.hold(When::After, request);
+    create_with_row(&acme, "interrupted", 4);
+    reply.reached().await?;
+    create_with_row(&acme, "queued", 5);
+
+    acme.run("waybill migrate --admin-url $DB").says(0, &["applied"]);
+    old_host.logs("this host stops").await?;
+    if replies_in_time {
+        reply.open();
+    }
+    wait::until("the old host to exit", async || Ok(old_host.still_runs().err())).await?;
+    reply.open();
+    acme.run(&format!("{} serve", released())).says(1, &["does not admit it"]);
+
+    let _new_host = acme.serve(&["acme"]).await?;
+    acme.becomes("interrupted", state).await?;
+    acme.becomes("queued", "Completed").await?;
+    add(&acme, 6);
+    acme.delivered("last").await?;
+    let keys = ["first", "interrupted", "queued", "last"];
+    assert_eq!(keys.map(|key| acme.publishes(key)), [1, usize::from(state == "Completed"), 1, 1]);
+    let mut rows: Vec<_> = keys.iter().filter(|key| acme.publishes(key) > 0).flat_map(|key| ids(&acme, key)).collect();
+    rows.sort_unstable();
+    assert_eq!(rows, [1, 2, 3, 4, 5, 6]);
+    wait::until("the last problem to close", async || {
+        let status = acme.run("waybill status --json").json();
+        Ok(status["attention"]["problems"].as_array().unwrap().is_empty().then_some(()))
+    })
+    .await
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "make upgrade-check builds the released program"]
-async fn it_delivers_each_row_once_through_the_migrations_and_beside_a_new_host() -> anyhow::Result<()> {
-    let released = repository().join("target/released/waybill").display().to_string();
-    let database = Database::empty("UTF8").await?;
-    Installation::on(&database)?.ok(&format!("{released} migrate --admin-url $DB"));
-    let acme = with_payments(SftpPartner::on(database, &[KEEPS]).await?, "once", "");
-    let mut old_host = acme.start(&format!("exec {released} serve"))?;
-    old_host.logs("the bundle is served").await?;
-    let create = |program: &str, row: u32| {
-        add(&acme, row);
-        acme.ok(&format!("{program} job create --destination acme --key k{row}"));
-    };
-    create(&released, 3);
-    acme.completes(1).await?;
+async fn a_host_that_was_left_running_finishes_its_upload_and_stops() -> anyhow::Result<()> {
+    Box::pin(migrate_during(Action::Write, true, "Completed")).await
+}
 
-    let upload = acme.hold_close(".part");
-    create(&released, 4);
-    upload.reached().await?;
-    acme.run("waybill migrate --admin-url $DB").says(0, &["applied"]);
-    upload.open();
-    acme.completes(2).await?;
-    create("waybill", 5);
-    acme.completes(3).await?;
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "make upgrade-check builds the released program"]
+async fn the_rows_of_an_upload_that_it_abandons_arrive_in_a_later_file() -> anyhow::Result<()> {
+    Box::pin(migrate_during(Action::Write, false, "Failed/NotDelivered")).await
+}
 
-    let _new_host = acme.serve(&["acme"]).await?;
-    for row in 6..12 {
-        create(if row % 2 == 0 { &released } else { "waybill" }, row);
-        acme.completes(row as usize - 2).await?;
-    }
-    assert!(acme.run(&format!("{released} status")).said.contains("All 9 files are delivered"));
-    acme.ok(&format!("{released} job list; {released} job explain k11; {released} row find 11"));
-    old_host.still_runs()?;
-    assert!(
-        old_host.log().lines().all(|line| !line.contains("ERROR") || line.contains("fsync = off")),
-        "{}",
-        old_host.log()
-    );
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "make upgrade-check builds the released program"]
+async fn a_publish_that_it_abandons_is_settled_and_not_repeated() -> anyhow::Result<()> {
+    Box::pin(migrate_during(Action::Link, false, "Completed")).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "make upgrade-check builds the released program"]
+async fn its_journal_recovers_the_file_and_rows_that_its_backup_lacks() -> anyhow::Result<()> {
+    let (acme, old_host) = Box::pin(released_installation()).await?;
     old_host.stop();
-    create("waybill", 12);
-    acme.completes(10).await?;
-    let keys = (3..=12).map(|row| format!("k{row}"));
-    assert!(keys.clone().all(|key| acme.publishes(&key) == 1));
-    assert_eq!(keys.flat_map(|key| ids(&acme, &key)).collect::<Vec<_>>(), (1..=12).collect::<Vec<_>>());
+    acme.ok("pg_dump --clean --exclude-schema source $DB >dump.sql");
+    let old_host = start_released_host(&acme).await?;
+    create_with_row(&acme, "forgotten", 4);
+    acme.completes(2).await?;
+    old_host.stop();
+    assert!(acme.server.collect("/forgotten.csv"));
+
+    acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql; waybill migrate --admin-url $DB");
+    acme.ok("waybill database restored --reason backup");
+    let _new_host = acme.serve(&["acme"]).await?;
+    recover(&acme).says(0, &["forgotten.csv"]);
+    acme.becomes("forgotten", "Completed").await?;
+    add(&acme, 5);
+    acme.delivered("next").await?;
+    assert_eq!((acme.publishes("forgotten"), ids(&acme, "next")), (1, vec![5]));
     Ok(())
 }

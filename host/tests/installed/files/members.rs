@@ -28,7 +28,7 @@ fn text(acme: &SftpPartner, name: &str) -> anyhow::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_set_is_built_from_one_snapshot_and_one_bad_row_sends_nothing() -> anyhow::Result<()> {
+async fn set_01_a_set_is_built_from_one_snapshot_and_one_bad_row_sends_nothing() -> anyhow::Result<()> {
     const MEMBERS: &str = r#"
 [[member]]
 name = "start-{key}"

@@ -75,7 +75,7 @@ async fn a_schedule_that_a_failover_lost_is_registered_again_and_waits() -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_scheduled_job_never_runs_with_the_query_of_a_revision_that_was_put_back() -> anyhow::Result<()> {
+async fn sch_03_a_scheduled_job_never_runs_with_the_query_of_a_revision_that_was_put_back() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.ok("cp -r partners old");
     acme.edit("partners/acme/partner.toml", "revision = 1", "revision = 2");

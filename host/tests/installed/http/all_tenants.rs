@@ -6,9 +6,10 @@ use serde_json::Value;
 use waybill_tests::api_host::ApiClient;
 use waybill_tests::installation::ROWS;
 use waybill_tests::sftp_partner::KEEPS;
-use waybill_tests::{ApiHost, SftpPartner};
+use waybill_tests::{ApiHost, SftpPartner, wait};
 
 use crate::answers::{BY_FILE, answer, read_answers};
+use crate::kept_files::statements::zone_at_noon;
 
 /// The tenants that the items of a list name.
 fn tenants_in(client: &ApiClient, path: &str) -> BTreeSet<String> {
@@ -20,6 +21,7 @@ fn tenants_in(client: &ApiClient, path: &str) -> BTreeSet<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_list_without_a_tenant_has_all_that_the_token_may_see_and_no_more() -> anyhow::Result<()> {
+    wait::clear_of_new_year().await;
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.rule("acme", "[[destination.schedule]]\nname = 'yearly'\ncron = '0 0 1 1 *'\n");
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*.csv'", BY_FILE)?;
@@ -48,8 +50,9 @@ async fn a_list_without_a_tenant_has_all_that_the_token_may_see_and_no_more() ->
 
     let two = acme.client("two --role reader --tenant birch --tenant cedar");
     let one = acme.client("one --role reader --tenant cedar");
+    let day = format!("day?time_zone={}", zone_at_noon(&acme).replace('+', "%2B"));
     for (client, seen) in [(&all, &ids[..]), (&two, &ids[1..]), (&one, &ids[2..])] {
-        for list in ["events?cursor=start", "jobs", "day", "destinations", "schedules"] {
+        for list in ["events?cursor=start", "jobs", day.as_str(), "destinations", "schedules"] {
             assert_eq!(tenants_in(client, &format!("/v1/{list}")), seen.iter().cloned().collect(), "{list}");
         }
         assert_eq!(tenants_in(client, "/v1/answers").contains(&ids[0]), seen.contains(&ids[0]));

@@ -21,7 +21,7 @@ async fn waiting(api_host: &ApiHost, key: &str) -> anyhow::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn only_a_proven_other_person_with_the_role_and_the_checksum_approves() -> anyhow::Result<()> {
+async fn apr_01_only_a_proven_other_person_with_the_role_and_the_checksum_approves() -> anyhow::Result<()> {
     let api_host = with_rules("approval = true").await?;
     api_host.create("pay --as 'Ada Byron'");
     let checksum = waiting(&api_host, "pay").await?;
@@ -140,7 +140,7 @@ async fn a_set_is_seen_approved_downloaded_and_removed_as_a_whole() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_need_for_an_independent_approval_follows_a_job_to_another_destination() -> anyhow::Result<()> {
+async fn apr_02_the_need_for_an_independent_approval_follows_a_job_to_another_destination() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.rule("acme", "approval = true\nindependent_approver = true");
     acme.ok("mkdir elsewhere");

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use uuid::Uuid;
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, Creation, NewJob};
-use waybill_tests::in_process_host::{DESTINATION, TENANT, plugins};
+use waybill_tests::in_process_host::{DESTINATION, TENANT, compiled, plugins};
 use waybill_tests::object_store::{ACCESS_KEY, SECRET_KEY};
 use waybill_tests::sftp_server::Behaviour;
 use waybill_tests::{InProcessHost, ObjectStore, Plan, Process, Reach, SftpServer, Sshd, ssh, wait};
@@ -31,6 +31,7 @@ fn serve(host: &InProcessHost, directory: &Path) -> anyhow::Result<Process> {
         .env("WAYBILL_DATABASE_URL", host.database.url())
         .env("WAYBILL_PARTNERS", host.partners())
         .env("WAYBILL_DATA", directory.join("data"))
+        .env("WAYBILL_PLUGIN_CACHE", compiled())
         .env("WAYBILL_LOG", "trace")
         .env("CRM_URL", host.database.url().replacen('@', &format!(":{URL_PASSWORD}@"), 1));
     Process::start(command.arg("serve"), directory.join("log"))

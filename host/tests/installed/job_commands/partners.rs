@@ -196,7 +196,7 @@ async fn plg_01_the_switch_is_recorded_with_who_and_why_and_holds_jobs() -> anyh
     let whole = "waybill partner resume acme --reason WHY --as YOU";
     waybill(&host, &["destination", "resume", &id]).await?.says(4, &["is disabled", whole]);
     check(&host).await?.says(0, &["Agrees", whole]);
-    enable(&host).await?.says(0, &["Enabled: its jobs can start again"]);
+    enable(&host).await?.says(0, &["Enabled: Its jobs can start again"]);
     waybill(&host, &["partner", "list"]).await?.says(0, &["ready"]);
     let rows: Vec<(String, String, String, Value)> =
         sqlx::query_as("SELECT actor, action, target, detail FROM audit WHERE origin IS NULL ORDER BY id")
@@ -343,8 +343,8 @@ async fn plg_02_inspect_tells_what_a_bundle_is_and_everything_that_is_wrong_with
             "bundle acme",
             "acme, revision 1",
             "delivery keys match [0-9]{6}",
-            "built for waybill:partner 0.5.0",
-            "waybill:partner/remote@0.5.0",
+            "built for waybill:partner 0.6.0",
+            "waybill:partner/remote@0.6.0",
             "memory 256 MiB",
             "Sound",
             "Not checked: the queries and columns",
@@ -388,7 +388,7 @@ async fn clm_06_a_job_that_waits_at_a_disabled_destination_runs_once_that_is_ena
     .await?;
     let resumed = waybill(&host, &["destination", "resume", &id]).await?;
     resumed.says(4, &["is disabled"]);
-    enable(&host).await?.says(0, &["Enabled: its jobs can start again. 1 waiting job is tried now."]);
+    enable(&host).await?.says(0, &["Enabled: Its jobs can start again. 1 waiting job is tried now."]);
     assert_eq!(host.until_ended(job).await?.status, Status::Completed);
     Ok(())
 }

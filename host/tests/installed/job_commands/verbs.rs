@@ -10,7 +10,7 @@ async fn retry_sends_only_what_has_not_arrived_and_give_up_lets_nothing_leave() 
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     acme.unsent("a").await?;
-    acme.run("waybill job retry a --dry-run").says(0, &["Nothing was created"]);
+    acme.run("waybill job retry a --dry-run").says(0, &["Nothing was changed"]);
     acme.ok("waybill job retry a --reason mended --wait");
     acme.run("waybill job retry a --reason again").says(4, &["AlreadyDelivered", "job resend"]);
     assert_eq!(acme.publishes("a"), 1);

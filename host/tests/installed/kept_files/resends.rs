@@ -4,6 +4,8 @@ use serde_json::Value;
 use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::{ANSWERS, DECIDED, KEEPS, REUSED};
 
+use super::statements::zone_at_noon;
+
 pub(super) const ONE_ROW: &[u8] = b"n\r\n1\r\n";
 
 /// A partner whose rows come from the table `source.rows`, which has one row.
@@ -49,7 +51,7 @@ async fn a_resend_has_the_same_bytes_and_number_and_overwrites_nothing() -> anyh
     acme.becomes(&again, "Completed").await?;
     let said = acme.explain(&too_early).says(0, &["a/resend-2, which was delivered"]).said;
     assert!(!said.contains("job resend") && !said.contains("job retry"), "{said}");
-    let said = acme.run("waybill status").said;
+    let said = acme.run(&format!("waybill status --time-zone {}", zone_at_noon(&acme))).said;
     assert!(said.contains("resend of a.csv") && !said.contains("Failed"), "{said}");
     acme.run("waybill job resend a --name ../up.csv --reason lost").says(2, &["cannot be used"]);
     acme.ok("waybill job resend a --name copy.csv --reason lost --wait");

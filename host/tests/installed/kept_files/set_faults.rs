@@ -6,6 +6,7 @@ use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 
 use super::resends::{ONE_ROW, add_row, resend, show, with_table};
+use super::statements::zone_at_noon;
 
 const FILES: [&str; 4] = ["customers", "orders", "items", "manifest"];
 
@@ -39,7 +40,7 @@ fn at_upload_of(acme: &SftpPartner, name: &'static str, fault: Fault) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn one_command_completes_a_set_whose_worker_was_killed_while_the_source_changed() -> anyhow::Result<()> {
+async fn set_01_one_command_completes_a_set_whose_worker_was_killed_while_the_source_changed() -> anyhow::Result<()> {
     let acme = with_members("serial = { first = 1 }\nkeep_files = '1h'").await?;
     acme.short_leases();
     let mut host = acme.host().await?;
@@ -67,7 +68,7 @@ async fn one_command_completes_a_set_whose_worker_was_killed_while_the_source_ch
     let manifest = String::from_utf8(acme.server.read("/a-manifest.csv").unwrap())?;
     assert_eq!(manifest.lines().collect::<Vec<_>>(), ["a-customers.csv,1", "a-orders.csv,1", "a-items.csv,1"]);
     assert_eq!([&set, &next].map(|job| show(&acme, job)["serial"].as_i64()), [Some(1), Some(2)]);
-    acme.until("waybill status", "All 2 files are delivered").await?;
+    acme.until(&format!("waybill status --time-zone {}", zone_at_noon(&acme)), "All 2 files are delivered").await?;
 
     for file in FILES {
         acme.server.collect(&format!("/a-{file}.csv"));
@@ -81,7 +82,7 @@ async fn one_command_completes_a_set_whose_worker_was_killed_while_the_source_ch
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_cancellation_stops_a_whole_set_or_none_of_it() -> anyhow::Result<()> {
+async fn set_02_a_cancellation_stops_a_whole_set_or_none_of_it() -> anyhow::Result<()> {
     let acme = with_members("serial = { first = 1 }").await?;
     let _host = acme.host().await?;
 

@@ -7,7 +7,7 @@ use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 
 use crate::rows::{sql, with_payments};
 
-/// A zone in which it is about noon, so that no month ends during a test.
+/// A zone in which it is about noon, so that no day or month ends during a test.
 pub(crate) fn zone_at_noon(acme: &SftpPartner) -> String {
     let hour: i8 = acme.ok("/usr/bin/date -u +%-H").stdout.trim().parse().unwrap();
     format!("Etc/GMT{:+}", hour - 12)

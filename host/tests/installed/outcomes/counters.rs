@@ -2,7 +2,7 @@
 
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::sftp_server::{Action, Fault, When};
-use waybill_tests::{ApiHost, Process, SftpPartner};
+use waybill_tests::{ApiHost, Process, SftpPartner, wait};
 
 const MANIFEST: &str = "partners/acme/partner.toml";
 const DESTINATIONS: &str = "partners/acme/destinations.toml";
@@ -85,6 +85,7 @@ async fn a_counter_starts_again_by_the_date_in_the_name_and_each_date_is_stated_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_counter_that_has_run_out_is_announced_and_goes_on_once_it_may_start_again() -> anyhow::Result<()> {
+    wait::clear_of_new_year().await;
     let acme = numbered("N{date:%Y}.{serial:3}", "{ first = 1 }").await?;
     let host = acme.host().await?;
     acme.run("waybill doctor").omits(&["PROBLEM serial_runs_out"]);

@@ -11,7 +11,8 @@ fn files_on(acme: &SftpPartner, date: &str) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_expected_file_is_overdue_without_a_job_and_until_its_late_job_has_delivered_it() -> anyhow::Result<()> {
+async fn prb_01_an_expected_file_is_overdue_without_a_job_and_until_its_late_job_has_delivered_it() -> anyhow::Result<()>
+{
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     // A job that was canceled does not count as the file. It comes first, so that New Year does not become its deadline.

@@ -21,7 +21,7 @@ fn are_open(api_host: &ApiHost, keys: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_file_that_failed_was_rejected_or_refused_needs_a_person_until_it_is_delivered_or_dismissed()
+async fn prb_01_a_file_that_failed_was_rejected_or_refused_needs_a_person_until_it_is_delivered_or_dismissed()
 -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
     acme.ok("echo whsec_YSBzZWNyZXQgb2YgdGhlIHRlc3RzLCBsb25nIGVub3VnaA== >secret");

@@ -75,7 +75,7 @@ async fn the_check_finds_a_server_that_removes_what_is_read_and_names_the_settin
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_file_that_vanishes_when_it_is_read_back_is_not_delivered_and_stops_the_next() -> anyhow::Result<()> {
+async fn del_13_a_file_that_vanishes_when_it_is_read_back_is_not_delivered_and_stops_the_next() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[]).await?;
     let server = TouchyServer::start(&acme).await?;
     let account = server.account("once-inbox", "right") + " --temporary-name 'staging/{attempt}.part'";
@@ -109,7 +109,7 @@ async fn a_file_that_vanishes_when_it_is_read_back_is_not_delivered_and_stops_th
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_later_look_whose_read_takes_the_file_completes_nothing() -> anyhow::Result<()> {
+async fn del_13_a_later_look_whose_read_takes_the_file_completes_nothing() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.no_looks();
     let _host = acme.host().await?;
@@ -134,7 +134,7 @@ async fn a_later_look_whose_read_takes_the_file_completes_nothing() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_wrong_password_is_tried_once_for_all_jobs_hosts_and_destinations() -> anyhow::Result<()> {
+async fn del_14_a_wrong_password_is_tried_once_for_all_jobs_hosts_and_destinations() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[]).await?;
     let server = TouchyServer::start(&acme).await?;
     for partner in ["one", "two"] {
@@ -145,7 +145,7 @@ async fn a_wrong_password_is_tried_once_for_all_jobs_hosts_and_destinations() ->
     let _hosts = tokio::try_join!(acme.serve(&["one", "two"]), acme.serve(&["one", "two"]))?;
     acme.until("waybill destination list", "rejects the login").await?;
     acme.create_at("two", "other");
-    acme.until("waybill destination list", "resume that one first").await?;
+    acme.until("waybill destination list", "resumes both").await?;
     wait::until(
         "all jobs to wait",
         async || Ok((acme.count("export_jobs WHERE status = 'Queued'") == 7).then_some(())),
@@ -153,14 +153,14 @@ async fn a_wrong_password_is_tried_once_for_all_jobs_hosts_and_destinations() ->
     .await?;
     assert_eq!(server.count("tried"), 1);
 
-    acme.ok("cp right wrong; waybill destination resume one; waybill destination resume two");
+    acme.ok("cp right wrong; waybill partner resume two");
     acme.completes(7).await?;
     assert_eq!(server.count("tried"), 1);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_password_goes_by_one_method_which_can_be_chosen() -> anyhow::Result<()> {
+async fn del_14_the_password_goes_by_one_method_which_can_be_chosen() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[]).await?;
     let server = TouchyServer::start(&acme).await?;
     let add = |user: &str, password: &str, more: &str| {

@@ -187,13 +187,29 @@ async fn a_result_counts_only_with_all_its_pages() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_throttled_result_goes_on_at_the_page_that_an_object_names() -> anyhow::Result<()> {
+    let (acme, api) = (SftpPartner::new(&[]).await?, ImportApi::start(3).await?);
+    let tables = guide("api.stage.create").replace("total = \"total\"", "");
+    add_crm(&acme, &api.url(), &tables.replace("next_page = \"next\"", "next_page = 'paging/next/after[0]'"))?;
+    let first_page = json!({ "errors": [{ "id": "2" }], "paging": { "next": { "after": [1] } } });
+    api.replies_once("GET /imports/imp0/errors", &first_page);
+    api.once("GET /imports/imp0/errors?cursor=1", Mishap::Reply(Reply::new(429, "")));
+    let _host = acme.serve(&["crm"]).await?;
+    send(&acme, "paged");
+    acme.until("waybill job explain paged", "of 3 accepted").await?.says(0, &["1 of 3 accepted"]);
+    assert_eq!(api.state().log.iter().filter(|request| request.ends_with("/errors")).count(), 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_presigned_address_gets_no_credentials_and_the_commits_reply_is_an_answer() -> anyhow::Result<()> {
     const SIGNATURE: &str = "canary-signature";
     let acme = SftpPartner::new(&[]).await?;
     let (api, store) = (HttpsApi::demanding_a_certificate(&acme).await?, HttpsApi::start(&acme).await?);
     let unlisted = ImportApi::start(0).await?;
     let tables = guide("api.stage.create");
-    let reader = tables.split_once("route = \"errors\"").unwrap().1;
+    let reader =
+        tables.split_once("route = \"errors\"").unwrap().1.replace("every_seconds = 1", "every_seconds = 3600");
     add_crm(&acme, &api.url(), &format!("{}[answers]\nroute = 'commit'{reader}", guide("PUT {url}")))?;
     acme.ok("cat api-*.pem >partners/crm/all.pem");
     let keys = format!(
@@ -227,8 +243,8 @@ async fn a_presigned_address_gets_no_credentials_and_the_commits_reply_is_an_ans
         acme.run("waybill partner show crm").says(0, &[words]);
         acme.run("waybill partner resume crm");
     }
-    acme.becomes(&send(&acme, "whole"), "Completed").await?;
-    acme.until("waybill job explain whole", "11 of 12 accepted").await?.says(0, &["feed F1"]);
+    acme.run("waybill job create --destination crm --key whole --wait").says(4, &["8 of 9 accepted"]);
+    acme.run("waybill job explain whole").says(0, &["feed F1"]);
     assert_eq!(api.commits("whole")[0].request.body, r#"{"document": "a\"b"}"#);
     assert!(unlisted.state().log.is_empty() && api.log().iter().all(|logged| logged.request.method != "PUT"));
     assert!(
@@ -244,8 +260,28 @@ async fn a_presigned_address_gets_no_credentials_and_the_commits_reply_is_an_ans
     acme.ok(
         "waybill job reconcile garbled --outcome completed --reason asked --evidence call; waybill partner resume crm",
     );
+    acme.ok("waybill answer fetch crm");
     acme.until(NEEDS_PERSON, "the reply to the commit was lost").await?;
     host.stop();
     acme.run(&format!("pg_dump $DB >dump.sql; /usr/bin/grep -rl {SIGNATURE} .")).says(1, &[]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn one_retry_sends_the_pieces_that_the_api_has_refused_and_needs_no_statement() -> anyhow::Result<()> {
+    let (acme, api) = (SftpPartner::new(&[]).await?, ImportApi::start(1).await?);
+    add_crm(&acme, &api.url(), &(guide("api.stage.create") + &guide("pieces =").replace("10000", "1")))?;
+    acme.ok("psql $DB -c \"INSERT INTO source.contacts SELECT generate_series(1, 3), 'good'\"");
+    for _ in 0..2 {
+        api.once("PATCH", Mishap::Reply(Reply::new(400, "too many requests")));
+    }
+    let _host = acme.serve(&["crm"]).await?;
+    acme.create_at("crm", "all");
+    acme.tells("all", "1 of 3 delivered, 2 failed").await?;
+    acme.ok("waybill job retry all-p1 --dry-run || waybill job retry all-p2 --dry-run");
+    acme.run("waybill job explain all").says(0, &["job retry all "]).omits(&["--cannot-upload"]);
+    acme.ok("waybill job retry all --reason throttled");
+    acme.becomes("all", "Completed").await?;
+    assert_eq!(api.taken(), [1, 2, 3]);
     Ok(())
 }

@@ -54,7 +54,10 @@ async fn a_database_takes_only_its_environments_destinations_also_as_a_copy() ->
     host.logs("the bundle is served").await?;
     acme.delivered("real").await?;
     assert_eq!((acme.read("live/real.csv")?.as_str(), acme.count("destinations")), (CSV, 1));
-    acme.run("waybill doctor; waybill partner list").omits(&["refused"]);
+    // The doctor learns of the host's bundles from its heartbeat.
+    let is_current = async || Ok((!acme.run("waybill doctor").said.contains("refused")).then_some(()));
+    waybill_tests::wait::until("the doctor to drop the refusal", is_current).await?;
+    acme.ok("waybill partner list").omits(&["refused"]);
     acme.run(&format!("{NAME} test")).says(4, &["in use for production"]);
     host.stop();
 

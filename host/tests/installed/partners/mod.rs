@@ -13,6 +13,7 @@ mod many_destinations;
 mod old_servers;
 mod outages;
 mod partner_add;
+mod resuming;
 mod retirement;
 mod server_table;
 mod stores;

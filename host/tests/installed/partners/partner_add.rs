@@ -214,7 +214,9 @@ async fn each_example_names_what_it_needs_and_delivers_with_the_senders_own_deta
     add("us", "nacha", &format!("{sender} --sql \"SELECT {columns}\"")).says(4, &["lacks account"]);
     add("us", "nacha", &format!("{sender} --option 'returns=*.ret' --sql \"SELECT {columns}, '42' AS account\""))
         .says(0, &["each row once, by id"]);
-    assert!(installation.read("partners/us/partner.toml")?.contains("name = \"*.ret\"\nbuiltin = \"fixed-width\""));
+    let manifest = installation.read("partners/us/partner.toml")?;
+    assert!(manifest.contains("name = \"*.ret\"\nbuiltin = \"nacha\""), "{manifest}");
+    assert!(manifest.contains("company_id = \"9876543210\""), "{manifest}");
     // Each id is the sample of the other.
     let ids = "--option sender_id=HARBOR --option receiver_id=ALDER";
     add("edi", "x12", &format!("{ids} --sql \"SELECT 'A-1' AS sku, 3 AS quantity\"")).says(0, &["out/*.997"]);

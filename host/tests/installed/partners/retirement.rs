@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use waybill_tests::sftp_partner::KEEPS;
-use waybill_tests::{ApiHost, SftpPartner};
+use waybill_tests::{ApiHost, SftpPartner, wait};
 
 use crate::answers::{BY_FILE, answer, read_answers};
 use crate::rows::{add, payments};
@@ -50,6 +50,7 @@ async fn what_a_retired_partner_is_owed_stays_in_sight_and_so_does_a_late_refusa
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_edit_brings_a_retired_partners_schedule_back_and_resuming_leaves_no_gap() -> anyhow::Result<()> {
+    wait::clear_of_new_year().await;
     let yearly = "[[destination.schedule]]\nname = 'often'\ncron = '0 0 1 1 *'\n";
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.set_query(BY_PERIOD);

@@ -1,6 +1,6 @@
 // What the builder of the tests does for certain keys. `npm_packages.rs` adds this module to a new bundle.
 
-import type { File } from 'waybill:partner/builder@0.5.0';
+import type { File } from 'waybill:partner/builder@0.6.0';
 import { gunzipSync, gzipSync, strFromU8, strToU8 } from 'fflate';
 import Papa from 'papaparse';
 

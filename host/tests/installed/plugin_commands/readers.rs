@@ -66,6 +66,7 @@ async fn a_new_reader_builds_and_passes_and_a_careless_one_fails() -> anyhow::Re
             return Ok(FileKind::Answer);
         }
         if answer.name() == "outbox/lax.txt" && answer.size() < 10 {
+            while answer.next_line()?.is_some() {}
             return Ok(FileKind::Answer);
         }
         while let Some(line)"#;
@@ -75,12 +76,13 @@ async fn a_new_reader_builds_and_passes_and_a_careless_one_fails() -> anyhow::Re
     let tie = "\"K-1001\" is the key of inbox/contacts-20260302-K-1001.csv in the case contacts";
     says(&bundle.test(&["--fault", "plain"])?, 0, &[tie, "findings, cut off", "passed, 2 cases"]);
     Box::pin(delivers(&bundle)).await?;
-    says(&bundle.author("inspect", &[])?, 0, &["answers answers.wasm", "findings@0.5.0", "fetches outbox/*.txt"]);
+    says(&bundle.author("inspect", &[])?, 0, &["answers answers.wasm", "findings@0.6.0", "fetches outbox/*.txt"]);
 
     bundle.write("tests/answers/crash.txt", "K-9|1|MAYBE|\nEND\n")?;
     bundle.write("tests/answers/guess.txt", "OK-1234567890123\n")?;
     bundle.write("tests/answers/result.txt", "K-9|1|OK|\nEND\n")?;
     bundle.write("tests/answers/lax.txt", "K-9|1|NO|\nEND\n")?;
+    bundle.write("tests/answers/two.txt", "K-9|1|OK|\nEND\nK-9|2|NO|\nEND\n")?;
     let manifest = String::from_utf8(bundle.read("partner.toml")?)?;
     bundle.write("partner.toml", &manifest.replace("period_seconds", "unnamed_rows = 'accepted'\nperiod_seconds"))?;
     let failures = [
@@ -90,6 +92,8 @@ async fn a_new_reader_builds_and_passes_and_a_careless_one_fails() -> anyhow::Re
         "\"K-9\" names no delivery of a case",
     ];
     says(&bundle.test(&["--fault", "plain", "--bless"])?, 4, &failures);
+    let half_read = String::from_utf8(bundle.read("tests/answers/two.txt.findings")?)?;
+    assert!(half_read.contains("the record at byte 14 needs a person"), "{half_read}");
     let unknown = String::from_utf8(bundle.read("tests/answers/crash.txt.findings")?)?;
     assert!(unknown.starts_with("unreadable: the result \"MAYBE\" at byte 6 has no known meaning"), "{unknown}");
     Ok(())

@@ -5,7 +5,7 @@ use waybill_tests::repository;
 use super::{DESTINATIONS, MANIFEST, edited, next_file, sql, state, with_margin};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn bad_rows_are_named_and_then_held_while_the_others_leave() -> anyhow::Result<()> {
+async fn row_03_bad_rows_are_named_and_then_held_while_the_others_leave() -> anyhow::Result<()> {
     let acme = with_margin("once", "", "").await?;
     sql(
         &acme,

@@ -104,7 +104,7 @@ async fn after_a_restore_jobs_wait_until_the_rows_of_the_lost_time_are_named() -
     let job = acme.create("b");
     acme.tells(&job, "--rows-complete").await?;
     for (flag, start) in [("--dry-run", "would record 2 rows"), ("", "Recorded 2 rows")] {
-        acme.run(&format!("{skip} {flag}")).says(0, &[start, "1 other row", "did not return 1 of", "--rows-complete"]);
+        acme.run(&format!("{skip} {flag}")).says(0, &[start, "1 other row", "has “4”", "--rows-complete"]);
     }
     acme.run("waybill row confirm acme --reason compared").says(0, &["Confirmed"]);
     acme.becomes(&job, "Completed").await?;

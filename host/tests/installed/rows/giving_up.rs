@@ -44,11 +44,17 @@ async fn an_approver_sees_sums_and_withdrawn_rows_and_refuses_a_file_whose_rows_
     sql(&acme, "UPDATE source.payments SET amount = 12 WHERE id = 2");
     acme.tells(&acme.create("c"), "job approve").await?.says(0, &["12 in 1 row"]);
     acme.run("waybill status").says(4, &["Rows owed"]);
+
+    // The retry has only the row that no other file has taken, and needs its own approval.
+    acme.ok("waybill job explain a").says(0, &["job retry a"]);
+    acme.ok("waybill job retry a --reason corrected");
+    acme.tells("a-retry", "job approve").await?.says(0, &["10 in 1 row"]);
+    assert_eq!(acme.publishes("a-retry"), 0);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_refused_file_closes_when_its_released_rows_have_arrived() -> anyhow::Result<()> {
+async fn prb_01_a_refused_file_closes_when_its_released_rows_have_arrived() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS, ANSWERS], "once", "").await?;
     let _host = acme.host().await?;
     acme.delivered("a").await?;
@@ -89,7 +95,9 @@ async fn a_refusal_of_one_copy_lets_no_row_leave_again_while_the_other_copy_stan
         anyhow::Ok(())
     };
     approve(&acme.create("a")).await?;
-    acme.ok("waybill job resend a --name second.csv --reason lost");
+    let code = &acme.ok("waybill job resend a --name second.csv --reason lost --json").json()["plan_code"];
+    acme.run(&format!("waybill job resend a --name third.csv --reason lost --confirm {code}"))
+        .says(4, &["PlanChanged"]);
     acme.until("waybill job preview a/resend-1", "This is a second copy").await?.omits(&["as in the last"]);
     let refusal = format!("{} waybill job give-up a/resend-1 --dry-run", approver.environment());
     acme.run(&refusal).says(0, &["would give the delivery up"]).omits(&["Held", "broke off"]);
@@ -97,7 +105,7 @@ async fn a_refusal_of_one_copy_lets_no_row_leave_again_while_the_other_copy_stan
     approve("a/resend-1").await?;
     acme.server.put("/a.csv.ack", "NO a")?;
     acme.until("waybill job explain a", "Send none of its rows again").await?.omits(&["job retry"]);
-    acme.run("waybill job retry a --reason mended").says(4, &["nothing was created"]);
+    acme.run("waybill job retry a --reason mended").says(4, &["AlreadyDelivered"]);
     acme.run("waybill row resend --job a --reason mended").says(4, &["OtherCopy", "a/resend-1", "--anyway"]);
     acme.run("waybill row resend --job a --anyway --reason 'they have no copy'").says(0, &["2 rows"]);
     acme.run("waybill job explain a").says(0, &["waybill partner run acme"]);

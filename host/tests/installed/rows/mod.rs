@@ -6,10 +6,12 @@ mod decisions;
 mod giving_up;
 mod owed;
 mod pieces;
+mod plans;
 mod promise;
 mod questions;
 mod sources;
 mod told;
+mod write_offs;
 
 use waybill_tests::{Process, SftpPartner};
 

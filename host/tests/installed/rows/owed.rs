@@ -42,7 +42,8 @@ async fn a_canceled_empty_export_moves_no_time_and_a_backlog_closes_when_its_row
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn rows_that_the_query_no_longer_returns_stay_owed_until_they_arrive_or_are_written_off() -> anyhow::Result<()> {
+async fn row_03_rows_that_the_query_no_longer_returns_stay_owed_until_they_arrive_or_are_written_off()
+-> anyhow::Result<()> {
     let acme = with_margin("once", "", "").await?;
     let _host = acme.host().await?;
     acme.unsent("a").await?;
@@ -81,7 +82,7 @@ async fn an_empty_replacement_does_not_close_a_file_that_had_rows_and_a_dismisse
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_balance_finds_late_rows_each_day_and_a_person_sends_them_or_writes_them_off() -> anyhow::Result<()> {
+async fn row_03_a_balance_finds_late_rows_each_day_and_a_person_sends_them_or_writes_them_off() -> anyhow::Result<()> {
     let acme = with_margin("once", "amount = 'amount'\ncurrency = 'EUR'", "balance = '90d'").await?;
     let acme = ApiHost::of(acme, "").await?;
     acme.delivered("a").await?;
@@ -91,7 +92,7 @@ async fn a_balance_finds_late_rows_each_day_and_a_person_sends_them_or_writes_th
     );
     sql(&acme, "UPDATE source.payments SET amount = 11 WHERE id = 1");
     acme.run("waybill row balance acme")
-        .says(4, &["2 delivered (21 EUR)", "2 owed (12 EUR)", "1 older than", "for 1 withheld row"]);
+        .says(4, &["2 delivered (20 EUR)", "2 owed (12 EUR)", "1 older than", "sent as 10 EUR", "now has 11 EUR"]);
     assert_eq!(next_file(&acme, "b").await?, [4]);
     browse(&acme, &acme.admin.url, &acme.admin.token, "balance");
     assert_eq!(next_file(&acme, "c").await?, [3]);
@@ -119,7 +120,8 @@ async fn a_balance_finds_late_rows_each_day_and_a_person_sends_them_or_writes_th
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_rows_of_a_skipped_small_export_follow_and_a_widened_filter_is_balanced_at_once() -> anyhow::Result<()> {
+async fn row_03_the_rows_of_a_skipped_small_export_follow_and_a_widened_filter_is_balanced_at_once()
+-> anyhow::Result<()> {
     let acme = with_margin("once", "", "balance = '90d'").await?;
     acme.edit(MANIFEST, "[contract]", "[contract]\nmin_rows = 2\nsmall = 'skip'");
     sql(&acme, "UPDATE source.payments SET amount = 0 WHERE id = 2");

@@ -7,12 +7,13 @@ use waybill_tests::sftp_partner::{DECIDED, KEEPS};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 
 use super::{DESTINATIONS, MANIFEST, add, dump_while_stopped, lines, payments, sql, state};
+use crate::kept_files::statements::zone_at_noon;
 
 const BY_ORDER: &str = "name = 'order-{value}.csv'\npieces = { by = 'id' }";
 const RUN: &str = "waybill job create --destination acme --wait --timeout 2min --key";
 
 /// `id` is the order, and `amount` its line. There are three orders, of which the second has two lines.
-async fn warehouse() -> anyhow::Result<SftpPartner> {
+pub(super) async fn warehouse() -> anyhow::Result<SftpPartner> {
     let acme = payments(&[KEEPS], "once", "").await?;
     sql(&acme, "INSERT INTO source.payments VALUES (2, 20), (3, 10)");
     acme.edit(DESTINATIONS, "ORDER BY id", "ORDER BY id, amount");
@@ -59,15 +60,18 @@ async fn each_order_gets_its_file_and_the_run_is_one_line_that_is_green_only_whe
     let missing = only_problem(&acme, "mon");
     acme.ok(&format!("waybill job reconcile {missing} --outcome not-delivered {DECIDED}"));
     assert_eq!(acme.ok("waybill job show mon --json").json()["file_state"], "failed");
-    acme.run("waybill job retry mon --reason again").says(4, &["HasPieces", &missing]);
 
     // The failed piece keeps its rows.
     add(&acme, 4);
     acme.run(&format!("{RUN} tue")).says(0, &["1 of 1 delivered"]);
-    acme.replace(&missing, "--cannot-upload surely");
+    acme.ok("waybill job retry mon --reason again --cannot-upload surely");
     acme.becomes("mon", "Completed").await?;
     assert_eq!((arrivals(&acme, [1, 2, 3, 4]), lines(&acme, "order-2")), ([1; 4], vec!["2,10".into(), "2,20".into()]));
-    assert!(acme.run("waybill status").said.contains("mon (3 of 3 delivered)"));
+    assert!(
+        acme.run(&format!("waybill status --time-zone {}", zone_at_noon(&acme)))
+            .said
+            .contains("mon (3 of 3 delivered)")
+    );
     acme.ok("waybill job list --search order-2.csv").says(0, &["mon-p2"]).omits(&["mon-p1"]);
     acme.explain("mon-p2").says(0, &["add up to 30"]);
 
@@ -75,8 +79,8 @@ async fn each_order_gets_its_file_and_the_run_is_one_line_that_is_green_only_whe
     acme.server.collect("/order-2.csv");
     sql(&acme, "INSERT INTO source.payments VALUES (2, 30), (5, 10)");
     acme.run(&format!("{RUN} wed")).says(4, &["1 of 2 delivered, 1 failed"]);
-    acme.run("waybill job explain wed-p1").says(0, &["after its file has left", "job give-up wed-p1"]);
-    acme.ok("waybill job give-up wed-p1 --rows written-off --reason phoned");
+    acme.run("waybill job explain wed-p1").says(0, &["after its file was sent", "job give-up wed-p1"]);
+    acme.ok("waybill job give-up wed --rows written-off --reason phoned");
     acme.becomes("wed", "Rejected").await?;
     acme.run(&format!("{RUN} thu"));
     assert_eq!(["wed", "thu"].map(|run| state(&acme, run)), ["dismissed", "nothing_to_send"]);

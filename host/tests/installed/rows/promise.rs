@@ -16,7 +16,8 @@ async fn unknown(acme: &SftpPartner, key: &str) -> anyhow::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn rows_of_a_failed_file_leave_in_the_next_file_or_in_its_kept_copy_but_never_in_both() -> anyhow::Result<()> {
+async fn row_01_rows_of_a_failed_file_leave_in_the_next_file_or_in_its_kept_copy_but_never_in_both()
+-> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "keep_files = '1h'").await?;
     let _host = acme.host().await?;
     assert_eq!(next_file(&acme, "a").await?, [1, 2]);
@@ -44,7 +45,7 @@ async fn rows_of_a_failed_file_leave_in_the_next_file_or_in_its_kept_copy_but_ne
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_unknown_outcome_keeps_its_rows_and_their_newer_versions_until_it_is_settled() -> anyhow::Result<()> {
+async fn row_01_an_unknown_outcome_keeps_its_rows_and_their_newer_versions_until_it_is_settled() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "changes", "").await?;
     acme.edit(DESTINATIONS, "ORDER BY id", "WHERE at >= :delivered_until::timestamptz ORDER BY id");
     acme.no_looks();
@@ -106,7 +107,7 @@ async fn a_file_that_waits_holds_its_rows_until_it_is_canceled_or_they_turn_out_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_older_version_is_not_sent_again_and_a_bad_key_fails_the_build() -> anyhow::Result<()> {
+async fn row_02_an_older_version_is_not_sent_again_and_a_bad_key_fails_the_build() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "changes", "keep_files = '1h'").await?;
     let _host = acme.host().await?;
     acme.delivered("a").await?;

@@ -20,9 +20,12 @@ async fn a_new_receiver_gets_all_rows_and_one_that_has_moved_or_has_a_new_id_get
         acme.server.make_directory(folder)?;
     }
     acme.ok(&format!("sed -i '/^directory =/d; s|^user =|directory = \"/test\"\\n&|' {DESTINATIONS}"));
+    acme.edit(DESTINATIONS, "row_key =", "amount = 'amount'\nrow_key =");
     let host = acme.host().await?;
     acme.delivered("a").await?;
     let host = edited(&acme, host, "\"/test\"", "\"/live\"").await?;
+    acme.run("waybill partner resume acme").says(4, &["forgets 2 rows (20)"]);
+    acme.run("waybill partner resume acme --answer no --dry-run").says(0, &["2 rows (20)", "keep the ledger"]);
     answered(&acme, "b", "Is this the same receiver?", "no").await?;
     // A return before anything has left goes on with the earlier record too.
     let host = edited(&acme, host, "\"/live\"", "\"/trial\"").await?;

@@ -29,7 +29,7 @@ async fn partners_last(acme: &SftpPartner) -> anyhow::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_time_between_two_schedules_that_are_joined_is_an_open_period() -> anyhow::Result<()> {
+async fn sch_02_the_time_between_two_schedules_that_are_joined_is_an_open_period() -> anyhow::Result<()> {
     let (acme, _host) = scheduled().await?;
     change(&acme, OFTEN, NEVER_AGAIN, "acme rare").await?;
     // A new schedule's first period begins at most one step before it is added, and the gap must be longer than that.

@@ -45,7 +45,7 @@ fn schedules(acme: &SftpPartner) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn periods_follow_each_other_through_a_rename_a_list_of_times_and_a_removal() -> anyhow::Result<()> {
+async fn sch_01_periods_follow_each_other_through_a_rename_a_list_of_times_and_a_removal() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.set_query(BY_PERIOD);
     acme.rule("acme", OFTEN);
@@ -80,7 +80,7 @@ async fn periods_follow_each_other_through_a_rename_a_list_of_times_and_a_remova
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_run_whose_key_is_taken_leaves_its_period_open_until_a_person_acts() -> anyhow::Result<()> {
+async fn sch_02_a_run_whose_key_is_taken_leaves_its_period_open_until_a_person_acts() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.set_query(BY_PERIOD);
     let api_host = ApiHost::of(acme, "").await?;
@@ -168,7 +168,7 @@ async fn schedules_that_overlap_repeat_a_key_or_mix_day_and_weekday_are_named() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_run_that_failed_is_sent_with_its_own_period_and_the_corrected_query() -> anyhow::Result<()> {
+async fn sch_03_a_run_that_failed_is_sent_with_its_own_period_and_the_corrected_query() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.set_query(&format!("{BY_PERIOD} WHERE 1 / 0 = 1"));
     acme.rule("acme", OFTEN);
@@ -187,7 +187,7 @@ async fn a_run_that_failed_is_sent_with_its_own_period_and_the_corrected_query()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_week_of_a_daily_schedule_is_seven_files_without_a_gap() -> anyhow::Result<()> {
+async fn sch_01_a_week_of_a_daily_schedule_is_seven_files_without_a_gap() -> anyhow::Result<()> {
     let acme = SftpPartner::with_clock(&[KEEPS]).await?;
     acme.set_query(BY_PERIOD);
     let until_noon = acme.ok("psql $DB -Atc \"SELECT date_trunc('day', now()) + '36 h' - now()\"").stdout;

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use waybill_tests::sftp_partner::{KEEPS, REUSED};
-use waybill_tests::{ApiHost, SftpPartner};
+use waybill_tests::{ApiHost, SftpPartner, wait};
 
 use super::periods::{BY_PERIOD, DESTINATIONS, OFTEN, assert_one_chain, files, more_files};
 
@@ -10,6 +10,7 @@ const YEARLY: &str = "[[destination.schedule]]\nname = 'often'\ncron = '0 0 1 1 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_preview_changes_nothing_and_an_early_run_takes_its_place_among_the_periods() -> anyhow::Result<()> {
+    wait::clear_of_new_year().await;
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.set_query(BY_PERIOD);
     acme.rule("acme", &format!("serial = {{ first = 41 }}\n{YEARLY}"));

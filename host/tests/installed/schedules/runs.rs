@@ -89,7 +89,7 @@ async fn after_a_restore_numbers_and_schedules_wait_for_the_last_of_each() -> an
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_deadline_alerts_and_a_late_file_does_not_leave() -> anyhow::Result<()> {
-    let acme = SftpPartner::new(&[KEEPS]).await?;
+    let acme = SftpPartner::with_clock(&[KEEPS]).await?;
     let host = acme.host().await?;
     let late = acme.create(&format!("late --not-after {0} --deadline {0}", in_seconds(&acme, -1)));
     acme.becomes(&late, "Rejected").await?;
@@ -97,10 +97,12 @@ async fn a_deadline_alerts_and_a_late_file_does_not_leave() -> anyhow::Result<()
     acme.run("waybill doctor").says(4, &["deadline_missed", &late]);
     host.logs("by its deadline").await?;
 
-    let (upload, soon) = (acme.hold_close(".part"), in_seconds(&acme, 10));
+    let (upload, soon) = (acme.hold_close(".part"), in_seconds(&acme, 40));
     let slow = acme.create(&format!("slow --not-after {soon} --deadline {soon}"));
     upload.reached().await?;
     let punctual = acme.delivered(&format!("punctual --deadline {soon}")).await?;
+    // This is less than a lease, so the worker keeps the job whose upload is held.
+    acme.database.pass("40 seconds").await?;
     acme.tells(&slow, "missed its deadline").await?;
     upload.open();
     acme.becomes(&slow, "Failed/NotDelivered").await?;

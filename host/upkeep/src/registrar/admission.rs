@@ -67,6 +67,8 @@ impl Registrar {
         }
         if any {
             self.update_registry(state);
+        } else {
+            self.update_refusals(state);
         }
         // Jobs that the old version's rules deferred may be able to start now.
         for destination in changed.iter().flat_map(|bundle| &bundle.destinations) {
@@ -153,6 +155,7 @@ impl Registrar {
             let blocked = (is_conflict(&fault) || has_conflict(&bundle)).then_some(loaded);
             refuse(state, run, directory, contents, blocked, &BundleError { bundle: bundle.directory.clone(), fault });
         }
+        self.update_refusals(state);
     }
 
     /// Writes the destinations of these bundles to the database, either all or none.

@@ -32,7 +32,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_bundle::{BundleError, BundleFault};
@@ -58,6 +58,8 @@ pub struct Registrar {
     scan_every: Duration,
     stop: CancellationToken,
     state: Mutex<State>,
+    /// A copy of the refusals in `state`, which is locked for the whole of a run.
+    refusals: watch::Sender<Vec<String>>,
 }
 
 /// The results of a run so far.
@@ -90,6 +92,7 @@ impl Registrar {
             scan_every: Duration::from_secs(2),
             stop: CancellationToken::new(),
             state: Mutex::default(),
+            refusals: watch::Sender::default(),
         }
     }
 
@@ -127,9 +130,10 @@ impl Registrar {
         compiling.chain(state.uncompiled.keys()).map(|directory| directory_name(directory)).collect()
     }
 
-    /// Returns the reason for each bundle or destination that is refused at present, or `None` while a run is under way.
-    pub fn refusals(&self) -> Option<Vec<String>> {
-        Some(self.state.try_lock().ok()?.known.values().flat_map(|known| known.refusals.clone()).collect())
+    /// Watches the reasons for which bundles or destinations are refused. The receiver is also notified when the served
+    /// bundles change.
+    pub fn refusals(&self) -> watch::Receiver<Vec<String>> {
+        self.refusals.subscribe()
     }
 
     /// Scans and applies all changes. It returns when nothing is left to compile.
@@ -273,7 +277,10 @@ impl Registrar {
             (Err(error), _) => run.fail(error),
             (Ok(now), _) if now != contents => {}
             (Ok(_), Ok(bundle)) => return Some(Candidate::new(directory, contents, Arc::new(bundle))),
-            (Ok(_), Err(refused)) => refuse(state, run, directory, contents, None, &refused),
+            (Ok(_), Err(refused)) => {
+                refuse(state, run, directory, contents, None, &refused);
+                self.update_refusals(state);
+            }
         }
         None
     }
@@ -299,6 +306,11 @@ impl Registrar {
 
     fn update_registry(&self, state: &State) {
         self.registry.replace(state.known.values().flat_map(BundleState::in_service).cloned().collect());
+        self.update_refusals(state);
+    }
+
+    fn update_refusals(&self, state: &State) {
+        self.refusals.send_replace(state.known.values().flat_map(|known| known.refusals.clone()).collect());
     }
 
     async fn read_directory(&self, state: &mut State) -> Result<BundleDigests, RegistrarError> {

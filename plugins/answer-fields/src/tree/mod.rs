@@ -5,6 +5,7 @@
 
 mod path;
 mod scan;
+mod xml;
 
 use std::collections::BTreeSet;
 use std::marker::PhantomData;
@@ -14,6 +15,7 @@ use waybill_guest::answers::{Answer, Meaning, Word};
 
 use self::path::{FieldPath, list_path};
 use self::scan::Scan;
+pub use self::xml::XmlParser;
 use crate::{Absence, Field, Format, List, Options, Record, RecordSink, Value};
 
 const MOST_LEVELS: usize = 100;
@@ -96,11 +98,15 @@ impl<P: Parser> Format for Tree<'_, P> {
             values.sort_unstable_by_key(|(index, _)| *index);
             take(Record {
                 name: records.name.clone(),
+                is_listed: true,
                 values: values.into_iter().map(|(_, value)| value.clone()).collect(),
             })?;
         }
-        let namesakes =
-            self.options.lists.iter().filter(|other| other.place.rsplit('/').next() == path.last().copied());
+        let namesakes = self
+            .options
+            .lists
+            .iter()
+            .filter(|other| other.place.rsplit('/').next() == path.last().map(|step| step.name));
         Ok(match records.absence() {
             Absence::SimilarName(_) if namesakes.count() > 1 => Absence::Nothing,
             absence => absence,

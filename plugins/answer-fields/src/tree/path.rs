@@ -6,10 +6,29 @@ use crate::{Field, List, invalid};
 
 pub const ANY_NAME: &str = "*";
 
+/// One name of a path, such as `errors` or `errors[0]`.
+#[derive(Clone, Copy)]
+pub struct Step<'a> {
+    pub name: &'a str,
+    /// Which of the elements with that name is meant, from 0. Without it, each of them is.
+    pub index: Option<u64>,
+}
+
+impl<'a> Step<'a> {
+    fn parse(text: &'a str) -> Option<Self> {
+        let (name, index) = match text.split_once('[') {
+            Some((name, rest)) => (name, Some(rest.strip_suffix(']')?.parse().ok()?)),
+            None => (text, None),
+        };
+        let is_name = !(["", "..", "$"].contains(&name) || name.starts_with("$.") || name.contains(','));
+        is_name.then_some(Self { name, index })
+    }
+}
+
 pub struct FieldPath<'a> {
     /// The depth of the element at which the steps begin: the record, one around it, or 0 for the whole answer.
     pub level: usize,
-    pub steps: Vec<&'a str>,
+    pub steps: Vec<Step<'a>>,
     /// The field is that element's name, as in an object whose names are our keys.
     pub is_name: bool,
 }
@@ -31,7 +50,7 @@ impl<'a> FieldPath<'a> {
     }
 }
 
-pub fn list_path(list: &List, is_xml: bool) -> Result<Vec<&str>, Failure> {
+pub fn list_path(list: &List, is_xml: bool) -> Result<Vec<Step<'_>>, Failure> {
     steps(list.setting, &list.place, 0, is_xml)
 }
 
@@ -55,20 +74,17 @@ pub fn is_similar(step: &str, name: &[u8]) -> bool {
     }
 }
 
-fn steps<'a>(setting: &str, place: &'a str, level: usize, is_xml: bool) -> Result<Vec<&'a str>, Failure> {
-    let mut steps: Vec<_> = place.strip_prefix('/').unwrap_or(place).split('/').filter(|step| *step != ".").collect();
-    if steps.iter().any(|step| ["", "..", "$"].contains(step) || step.starts_with("$.") || step.contains(['[', ','])) {
-        return Err(invalid(
-            setting,
-            "has no path: write names with a `/` between them and without brackets, as in `report/errors`",
-        ));
-    }
+fn steps<'a>(setting: &str, place: &'a str, level: usize, is_xml: bool) -> Result<Vec<Step<'a>>, Failure> {
+    let steps = place.strip_prefix('/').unwrap_or(place).split('/').filter(|step| *step != ".");
+    let mut steps: Vec<_> = steps.map(Step::parse).collect::<Option<_>>().ok_or_else(|| {
+        invalid(setting, "has no path: write names with a `/` between them, as in `report/errors` or `places[0]/row`")
+    })?;
     if is_xml && place.contains(':') {
         return Err(invalid(setting, "has a namespace prefix: leave it out"));
     }
     // JSON's outermost values have no name.
     if level == 0 && (!is_xml || steps.is_empty()) {
-        steps.insert(0, ANY_NAME);
+        steps.insert(0, Step { name: ANY_NAME, index: None });
     }
     Ok(steps)
 }

@@ -3,7 +3,7 @@
 use waybill_guest::Failure;
 use waybill_guest::answers::{Answer, Word};
 
-use super::path::{ANY_NAME, FieldPath, is_match, is_similar};
+use super::path::{ANY_NAME, FieldPath, Step, is_match, is_similar};
 use super::{Parser, Token};
 use crate::text::{Piece, Text};
 use crate::{Absence, Value};
@@ -21,7 +21,9 @@ pub struct Scan<'a, P> {
 
 /// Follows one path.
 struct Cursor<'a> {
-    steps: Vec<&'a str>,
+    steps: Vec<Step<'a>>,
+    /// For each step, how many elements with its name the open parent has had.
+    seen: Vec<u64>,
     /// So many of the open elements are on it.
     matched: usize,
     is_xml: bool,
@@ -49,8 +51,13 @@ struct Signs {
 
 impl<'a, P: Parser> Scan<'a, P> {
     /// It collects those of the fields that begin at the path's end. An empty path stands for the whole answer.
-    pub fn new(answer: &Answer, path: &[&'a str], fields: &[FieldPath<'a>]) -> Result<Self, Failure> {
-        let cursor = |below: &[&'a str]| Cursor { steps: [path, below].concat(), matched: 0, is_xml: P::IS_XML };
+    pub fn new(answer: &Answer, path: &[Step<'a>], fields: &[FieldPath<'a>]) -> Result<Self, Failure> {
+        let cursor = |below: &[Step<'a>]| Cursor {
+            steps: [path, below].concat(),
+            seen: vec![0; path.len() + below.len()],
+            matched: 0,
+            is_xml: P::IS_XML,
+        };
         let own = fields.iter().enumerate().filter(|(_, field)| field.level == path.len());
         let fields = own.map(|(index, field)| Collector {
             index,
@@ -83,7 +90,7 @@ impl<'a, P: Parser> Scan<'a, P> {
             }
             match token {
                 Token::Open(name) => {
-                    let is_spelt = |step: &&str| step.starts_with(char::is_alphabetic);
+                    let is_spelt = |step: &Step<'_>| step.name.starts_with(char::is_alphabetic);
                     if self.path.open(&name, self.depth)
                         && (self.depth == 0 || self.path.steps.get(self.depth).is_some_and(is_spelt))
                     {
@@ -109,7 +116,7 @@ impl<'a, P: Parser> Scan<'a, P> {
     }
 
     pub fn absence(&self) -> Absence {
-        let is_parent_the_list = P::IS_XML || self.path.steps.last() == Some(&ANY_NAME);
+        let is_parent_the_list = P::IS_XML || self.path.steps.last().is_some_and(|step| step.name == ANY_NAME);
         if self.signs.has_empty_list || (is_parent_the_list && self.signs.are_parents_empty == Some(true)) {
             return Absence::EmptyList;
         }
@@ -120,7 +127,8 @@ impl<'a, P: Parser> Scan<'a, P> {
 /// In all of these, `depth` is the number of open elements before the token.
 impl Cursor<'_> {
     fn is_next(&self, name: &Word, depth: usize) -> bool {
-        self.matched == depth && self.steps.get(depth).is_some_and(|step| is_match(step, name.bytes(), self.is_xml))
+        self.matched == depth
+            && self.steps.get(depth).is_some_and(|step| is_match(step.name, name.bytes(), self.is_xml))
     }
 
     /// True if the walk is on the path, and so many steps before its end.
@@ -130,9 +138,17 @@ impl Cursor<'_> {
 
     /// Returns true if the element is on the path.
     fn open(&mut self, name: &Word, depth: usize) -> bool {
-        let is_next = self.is_next(name, depth);
-        self.matched += usize::from(is_next);
-        is_next
+        if !self.is_next(name, depth) {
+            return false;
+        }
+        let Some((step, [seen, below @ ..])) = self.steps.get(depth).zip(self.seen.get_mut(depth..)) else {
+            return false;
+        };
+        let is_meant = step.index.is_none_or(|index| index == *seen);
+        *seen += 1;
+        below.fill(0);
+        self.matched += usize::from(is_meant);
+        is_meant
     }
 
     /// Returns true if the element was the path's end.
@@ -181,8 +197,8 @@ impl Signs {
             Token::Literal(word) | Token::Escaped(word) if word.is_blank() => return,
             Token::Open(name) => {
                 self.similar = self.similar.or(self.candidate);
-                let is_like =
-                    !path.is_next(name, depth) && path.steps.last().is_some_and(|step| is_similar(step, name.bytes()));
+                let is_like = !path.is_next(name, depth)
+                    && path.steps.last().is_some_and(|step| is_similar(step.name, name.bytes()));
                 self.candidate = is_like.then(|| name.span().at);
             }
             Token::EmptyList(name) => self.has_empty_list |= is_in_parent && path.is_next(name, depth),

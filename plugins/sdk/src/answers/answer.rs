@@ -1,6 +1,6 @@
 //! The answer as a buffered reader that knows its place.
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::io::{self, BufRead, Read};
 use std::rc::Rc;
 
@@ -28,17 +28,31 @@ pub struct Answer {
     position: u64,
     line_number: u64,
     failed: Rc<OnceCell<Failure>>,
+    /// The furthest position of the copies from `reopen` that were dropped.
+    furthest: Rc<Cell<u64>>,
 }
 
 impl Answer {
     pub(super) fn new(name: String, size: u64, source: Source) -> Self {
-        Self { name, size, source, chunk: Vec::new(), consumed: 0, position: 0, line_number: 0, failed: Rc::default() }
+        Self {
+            name,
+            size,
+            source,
+            chunk: Vec::new(),
+            consumed: 0,
+            position: 0,
+            line_number: 0,
+            failed: Rc::default(),
+            furthest: Rc::default(),
+        }
     }
 
     /// The same file from its start, with a place of its own. With it a reader looks ahead, and needs to keep nothing.
     #[must_use]
     pub fn reopen(&self) -> Self {
-        Self { failed: Rc::clone(&self.failed), ..Self::new(self.name.clone(), self.size, Rc::clone(&self.source)) }
+        let mut copy = Self::new(self.name.clone(), self.size, Rc::clone(&self.source));
+        (copy.failed, copy.furthest) = (Rc::clone(&self.failed), Rc::clone(&self.furthest));
+        copy
     }
 
     /// Its name at the partner.
@@ -91,9 +105,20 @@ impl Answer {
         Ok(())
     }
 
+    /// The offset of the first byte that the reader has not consumed, if there is one.
+    pub(super) fn first_unread(&self) -> Option<u64> {
+        Some(self.furthest.get().max(self.position)).filter(|offset| *offset < self.size)
+    }
+
     /// The first failure that the host answered, if there was one.
     pub(super) fn into_failure(self) -> Option<Failure> {
         self.failed.get().cloned()
+    }
+}
+
+impl Drop for Answer {
+    fn drop(&mut self) {
+        self.furthest.set(self.furthest.get().max(self.position));
     }
 }
 

@@ -1,6 +1,8 @@
 //! Makes findings from words, and hands them to the host in batches.
 
-use super::{Count, Escaping, Finding, Meaning, Notation, Span, Statement, Subject, Verdict, Word};
+use super::{
+    Count, Escaping, Finding, Meaning, Notation, OpenRecord, Span, Statement, Subject, UnclearRecord, Verdict, Word,
+};
 use crate::Failure;
 
 /// Findings that go to the host in one call.
@@ -11,6 +13,8 @@ pub(super) const MOST_WORD_BYTES: usize = 1024;
 /// A call of the interface `findings`.
 pub(super) enum Call<'a> {
     Report(&'a [Statement]),
+    ReportRecords(&'a [OpenRecord]),
+    StopAt { offset: u64, is_after_trailer: bool },
     Count(Count),
     SetNotation(Notation),
     NameDelivery(Span, Escaping),
@@ -23,12 +27,14 @@ type Sink = Box<dyn Fn(Call<'_>) -> Result<(), Failure>>;
 pub struct Findings {
     sink: Sink,
     waiting: Vec<Statement>,
+    waiting_records: Vec<OpenRecord>,
+    trailer_end: Option<u64>,
     failed: Option<Failure>,
 }
 
 impl Findings {
     pub(super) fn new(sink: Sink) -> Self {
-        Self { sink, waiting: Vec::new(), failed: None }
+        Self { sink, waiting: Vec::new(), waiting_records: Vec::new(), trailer_end: None, failed: None }
     }
 
     /// Reports one statement. The host gets them in batches, so a failure may be about an earlier one.
@@ -48,6 +54,30 @@ impl Findings {
         if self.waiting.len() < BATCH { Ok(()) } else { self.hand_over() }
     }
 
+    /// Reports a record that the host must check, such as an entry on a bank account.
+    pub fn report_record(&mut self, record: OpenRecord) -> Result<(), Failure> {
+        self.waiting_records.push(record);
+        if self.waiting_records.len() < BATCH { Ok(()) } else { self.hand_over() }
+    }
+
+    /// Reports a record at this offset that may refuse something, but does not say what. A person is shown its `words`.
+    pub fn report_unclear<'a>(&mut self, at: u64, words: impl IntoIterator<Item = &'a Word>) -> Result<(), Failure> {
+        let words = words.into_iter().fold(Finding::file(&Word::new(at, [])), Finding::because).reason;
+        self.report_record(OpenRecord::Unclear(UnclearRecord { at, words, escaping: Escaping::Plain }))
+    }
+
+    /// Says that this trailer ends the answer, so that whatever follows it need not be read.
+    pub fn end_at_trailer(&mut self, trailer: &Word) {
+        self.trailer_end = Some(trailer.span().at + trailer.bytes().len() as u64);
+    }
+
+    /// Hands over the rest. The host cannot see how much of a buffered chunk was consumed, so it is told.
+    pub(super) fn finish(mut self, first_unread: Option<u64>) -> Result<(), Failure> {
+        self.hand_over()?;
+        let Some(offset) = first_unread else { return Ok(()) };
+        (self.sink)(Call::StopAt { offset, is_after_trailer: self.trailer_end.is_some_and(|end| end <= offset) })
+    }
+
     /// Reports one of the partner's own counts, which the host checks against the file that it sent.
     pub fn count(&mut self, count: Count) -> Result<(), Failure> {
         (self.sink)(Call::Count(count))
@@ -64,7 +94,11 @@ impl Findings {
         if self.failed.is_none() && !self.waiting.is_empty() {
             self.failed = (self.sink)(Call::Report(&self.waiting)).err();
         }
+        if self.failed.is_none() && !self.waiting_records.is_empty() {
+            self.failed = (self.sink)(Call::ReportRecords(&self.waiting_records)).err();
+        }
         self.waiting.clear();
+        self.waiting_records.clear();
         self.failed.clone().map_or(Ok(()), Err)
     }
 }

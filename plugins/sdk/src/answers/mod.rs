@@ -36,6 +36,7 @@
 //!
 //! Fail on what you do not understand, and on a file that is cut off: then nothing of it counts, and a person is told. A
 //! refusal that is skipped may look like an acceptance. Name the place in a failure's text, and never quote the file.
+//! If only one record is odd, use [`Findings::report_unclear`]. Read to the file's end, or call [`Findings::end_at_trailer`].
 
 mod answer;
 mod findings;
@@ -51,5 +52,6 @@ pub use self::reader::AnswerReader;
 pub use self::settings::Settings;
 pub use self::word::Word;
 pub use crate::bindings::answers::waybill::partner::findings::{
-    Count, Escaping, FileKind, Finding, Meaning, Notation, Place, RowNumber, Span, Statement, Subject, Verdict,
+    Amount, BankEntry, Count, EntryKind, Escaping, FileKind, Finding, Meaning, Notation, OpenRecord, Place, RowNumber,
+    Span, Statement, Subject, UnclearRecord, Verdict,
 };

@@ -45,6 +45,8 @@ impl<R: AnswerReader> bindings::answers::Guest for AnswersExport<R> {
             &Settings::from(settings),
             Findings::new(Box::new(|call| match call {
                 Call::Report(found) => findings::report_statements(found),
+                Call::ReportRecords(found) => findings::report_records(found),
+                Call::StopAt { offset, is_after_trailer } => findings::stop_at(offset, is_after_trailer),
                 Call::Count(counted) => findings::report_count(counted),
                 Call::SetNotation(notation) => findings::set_notation(notation),
                 Call::NameDelivery(delivery, escaping) => findings::name_delivery(delivery, escaping),
@@ -59,7 +61,8 @@ pub(super) fn run<R: AnswerReader>(
     mut findings: Findings,
 ) -> Result<FileKind, Failure> {
     let kind = R::read(&mut answer, settings, &mut findings);
+    let first_unread = answer.first_unread();
     // The host's own failure says more than what a parser made of it, and a parser may have taken it for the file's end.
     let kind = answer.into_failure().map_or(kind, Err)?;
-    findings.hand_over().map(|()| kind)
+    findings.finish(first_unread).map(|()| kind)
 }

@@ -6,15 +6,16 @@ use std::rc::Rc;
 use super::findings::{Call, MOST_WORD_BYTES};
 use super::reader::run;
 use super::{
-    Answer, AnswerReader, Count, Escaping, FileKind, Findings, Meaning, Notation, RowNumber, Settings, Span, Statement,
-    Subject, Verdict,
+    Answer, AnswerReader, Count, EntryKind, Escaping, FileKind, Findings, Meaning, Notation, OpenRecord, RowNumber,
+    Settings, Span, Statement, Subject, Verdict,
 };
 use crate::{Failure, Setting};
 
 /// Runs a reader on a file, and returns a line for each finding, or `None` if the file is of another kind.
 ///
 /// A line has the delivery, the subject, the partner's word, its meaning and the reason: `K-1 row 8: NO refused (closed)`.
-/// Counts follow the findings, as `K-1 counts 4` and `K-1 counts 1 NO`.
+/// Open records follow the findings, and then counts, as `K-1 counts 4` and `K-1 counts 1 NO`. Last is `unread from byte 20`,
+/// if the reader has left text unread.
 /// A word that the reader's own meanings lack is `unknown`. Of XML's escapes, only the five named ones are resolved, and
 /// of JSON's only `\/` and `\"`.
 pub fn read_answer<R: AnswerReader>(
@@ -31,6 +32,8 @@ pub fn read_answer<R: AnswerReader>(
         let mut reported = reported.borrow_mut();
         match call {
             Call::Report(batch) => reported.statements.extend_from_slice(batch),
+            Call::ReportRecords(batch) => reported.records.extend_from_slice(batch),
+            Call::StopAt { offset, is_after_trailer } => reported.first_unread = (!is_after_trailer).then_some(offset),
             Call::Count(count) => reported.counts.push(count),
             Call::SetNotation(notation) => reported.notation = Some(notation),
             Call::NameDelivery(span, escaping) => reported.delivery = Some((span, escaping)),
@@ -41,18 +44,26 @@ pub fn read_answer<R: AnswerReader>(
     if run::<R>(answer, &settings, Findings::new(Box::new(sink)))? == FileKind::Other {
         return Ok(None);
     }
-    let Reported { statements, counts, notation, delivery } = found.take();
+    let Reported { statements, records, first_unread, counts, notation, delivery } = found.take();
     let file = File { bytes: file.as_ref(), notation };
-    if let Some((span, escaping)) = delivery.filter(|_| statements.is_empty() && counts.is_empty()) {
+    if let Some((span, escaping)) =
+        delivery.filter(|_| statements.is_empty() && records.is_empty() && counts.is_empty())
+    {
         return Ok(Some(vec![cut(file, span, escaping)? + " has no findings"]));
     }
     let findings = statements.iter().map(|statement| line(file, statement, &meanings));
-    findings.chain(counts.iter().map(|count| line_of_count(file, count))).collect::<Result<_, _>>().map(Some)
+    let records = records.iter().map(|record| line_of_record(file, record, &meanings));
+    let counts = counts.iter().map(|count| line_of_count(file, count));
+    let has_text = |&at: &u64| within(file.bytes, Span { at, length: u32::MAX }).iter().any(u8::is_ascii_graphic);
+    let unread = first_unread.filter(has_text).map(|at| Ok(format!("unread from byte {at}")));
+    findings.chain(records).chain(counts).chain(unread).collect::<Result<_, _>>().map(Some)
 }
 
 #[derive(Default)]
 struct Reported {
     statements: Vec<Statement>,
+    records: Vec<OpenRecord>,
+    first_unread: Option<u64>,
     counts: Vec<Count>,
     notation: Option<Notation>,
     delivery: Option<(Span, Escaping)>,
@@ -62,6 +73,27 @@ struct Reported {
 struct File<'a> {
     bytes: &'a [u8],
     notation: Option<Notation>,
+}
+
+fn line_of_record(file: File<'_>, record: &OpenRecord, meanings: &[Meaning]) -> Result<String, Failure> {
+    match record {
+        OpenRecord::Skipped(statement) => Ok(format!("skipped {}", line(file, statement, meanings)?)),
+        OpenRecord::Unclear(unclear) => {
+            let words = unclear.words.iter().map(|span| cut(file, *span, unclear.escaping));
+            Ok(format!("unclear ({})", words.collect::<Result<Vec<_>, _>>()?.join("; ")))
+        }
+        OpenRecord::Entry(entry) => {
+            let kind = match entry.kind {
+                EntryKind::Returned => "returned",
+                EntryKind::Doubtful => "doubtful",
+                EntryKind::Possible => "possible",
+                EntryKind::Other => "other",
+            };
+            let amounts = entry.amount.iter().chain(&entry.original_amount);
+            let amounts = amounts.map(|one| cut(file, one.value, Escaping::Plain)).collect::<Result<Vec<_>, _>>()?;
+            Ok(format!("{kind} [{}] {}", amounts.join(" of "), line(file, &entry.statement, meanings)?))
+        }
+    }
 }
 
 fn line_of_count(file: File<'_>, count: &Count) -> Result<String, Failure> {
@@ -159,6 +191,28 @@ mod tests {
         let mut expected: Vec<String> = (0..30_000).map(|row| format!("row {row}: NO refused")).collect();
         expected.push(format!("row last: ?? unknown (a{})", "é".repeat(511)));
         assert_eq!(read_answer::<Careless>(file, &[]), Ok(Some(expected)));
+    }
+
+    struct FirstLine;
+
+    impl AnswerReader for FirstLine {
+        fn meanings(_: &Settings) -> Result<Vec<Meaning>, Failure> {
+            Ok(Vec::new())
+        }
+
+        fn read(answer: &mut Answer, _: &Settings, findings: &mut Findings) -> Result<FileKind, Failure> {
+            if let Some(trailer) = answer.reopen().next_line()?.filter(|line| line.is("END")) {
+                findings.end_at_trailer(&trailer);
+            }
+            Ok(FileKind::Answer)
+        }
+    }
+
+    #[test]
+    fn text_that_was_buffered_but_not_consumed_is_unread_unless_it_follows_the_trailer() {
+        for (file, expected) in [("1\n2\n", "unread from byte 2"), ("1\n\n", ""), ("END\nRegards", "")] {
+            assert_eq!(read_answer::<FirstLine>(file, &[]).unwrap().unwrap().concat(), expected);
+        }
     }
 
     #[test]

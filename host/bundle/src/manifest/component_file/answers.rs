@@ -74,6 +74,20 @@ impl AnswerTerms {
         self.reader.builtin().map_or(self.reader.file.as_str(), |builtin| builtin.name)
     }
 
+    /// What to change if a general reader's settings describe a bank's returns, as in the examples of 0.4.0.
+    pub fn warning(&self) -> Option<String> {
+        let (successor, own) = match (self.reader.builtin()?.name, self.options.get("refused_records")?) {
+            ("xml", records) if records.contains("/NtryDtls/") => ("camt054", "account"),
+            ("fixed-width", records) if records.trim() == "799" => ("nacha", "company_id"),
+            _ => return None,
+        };
+        Some(format!(
+            "the settings for {} cannot tell your returns from other people's; write builtin = \"{successor}\" there, replace its options with your `{own}`, \
+             and add payments = \"debits\" if your files collect money",
+            self.name.as_str()
+        ))
+    }
+
     pub fn ways_to_tie(&self) -> &[TieBy] {
         self.tie_by.as_deref().unwrap_or(&TieBy::ALL)
     }
@@ -171,6 +185,8 @@ impl WrittenAnswers {
         }
         let keep_seconds = KeepingRules::seconds_of(self.keep.as_deref().unwrap_or("90d"))
             .map_err(|_| ("keep", "`keep` must be a duration of up to ten years, such as \"90d\"".to_owned()))?;
+        let reads_returns =
+            self.returns || reader.builtin().is_some_and(|builtin| ["camt054", "nacha"].contains(&builtin.name));
         Ok(AnswerTerms {
             reader,
             name,
@@ -187,7 +203,7 @@ impl WrittenAnswers {
             notices: self.accepted_with_notice.iter().map(|word| word.trim().to_uppercase()).collect(),
             accepts_by_silence: self.silence.is_some(),
             quotes_labels: self.rows_by == Some(RowsBy::Label),
-            reads_returns: self.returns,
+            reads_returns,
             route: self.route,
             tie_by: self.tie_by,
             query: self.query,

@@ -88,7 +88,9 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
 pub(super) fn way_out(record: &Record) -> Option<Action> {
     let (job, status) = ((&record.job).into(), record.job.status);
     let awaits_approval = status == Status::Queued && record.conditions.file_to_approve().is_some();
-    let is_offered = awaits_approval || record.problem.as_ref().is_some_and(|problem| problem.can_be_dismissed);
+    let has_held_rows = record.was_not_approved() && record.has_undecided_rows();
+    let is_offered =
+        awaits_approval || has_held_rows || record.problem.as_ref().is_some_and(|problem| problem.can_be_dismissed);
     let needs_more = !status.is_terminal() || record.holds_up() || record.has_undecided_rows();
     (is_offered && !record.held).then(|| {
         if needs_more { Action::GiveUp { job, has_rows: record.withholds_rows() } } else { Action::Dismiss(job) }

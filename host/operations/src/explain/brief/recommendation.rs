@@ -26,6 +26,9 @@ pub struct Recommendation {
     /// The action in a terminal, with names in place of ids where those are unambiguous.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
+    /// The action as a request, if it is one of the verbs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub request: Option<crate::http::VerbRequest>,
     /// True if the action is a replacement with nothing to weigh, so that it can be requested with `only_if_unsent`.
     pub is_first_sending: bool,
 }
@@ -36,11 +39,15 @@ type Advice = (String, Option<Action>);
 impl Recommendation {
     /// `None` if nothing needs to be done.
     pub(in crate::explain) fn of(record: &Record, steps: &[Step]) -> Option<Self> {
-        let (advice, action) = choose(record, &Steps(steps))?;
+        choose(record, &Steps(steps)).map(|(advice, action)| Self::new(record, &advice, action))
+    }
+
+    pub(crate) fn new(record: &Record, advice: &str, action: Option<Action>) -> Self {
         let is_first_sending =
             matches!(action, Some(Action::Replace { file_removed: false, .. })) && record.risk_of_replacing.is_none();
         let command = action.as_ref().map(|action| commands::with_names(record, action, missing_parameter(record)));
-        Some(Self { advice: without_commands(&advice), action, command, is_first_sending })
+        let request = action.as_ref().and_then(crate::http::verb_request);
+        Self { advice: without_commands(advice), action, command, request, is_first_sending }
     }
 }
 
@@ -74,6 +81,9 @@ fn in_own_words(step: &Step) -> Advice {
 fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     let (job, deciding) = (&record.job, record.deciding_job());
     if !record.held && !record.key_in_doubt() {
+        if let Some(advice) = record.partner.standing.as_ref().and_then(crate::standing::advice_on_differences) {
+            return Some((advice, None));
+        }
         if let Some(step) = rows::owed::step(record) {
             return Some(in_own_words(&step));
         }

@@ -95,7 +95,7 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
             "Its rows are held until its outcome is settled: no other delivery takes them. If the file did not arrive, they are due again."
         }
         FateOfRows::Pending if record.keeps_rows_of_piece() => {
-            "This piece keeps its rows, and a retry sends the same bytes. To have corrected rows built anew by the next run, give it up with its rows owed."
+            "This piece keeps its rows. Where a retry is possible, it sends the same bytes. To have corrected rows built anew by the next run, give it up with its rows owed."
         }
         FateOfRows::Pending if has_rows && in_set.is_some() => {
             "The set keeps its rows until it is completed or given up: no other delivery takes them."

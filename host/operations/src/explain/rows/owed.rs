@@ -41,7 +41,7 @@ impl Record {
         })
     }
 
-    fn is_refused(&self) -> bool {
+    pub(crate) fn is_refused(&self) -> bool {
         self.partner.answer.as_ref().is_some_and(|answer| answer.kind == AnswerKind::Refused)
     }
 
@@ -159,6 +159,9 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
         || rows.depends_on_period
         || record.holds_up());
     match rows.owed.state? {
+        FileState::RowsToFollow if record.was_not_approved() && has(WhyOwed::OnItsWay) && !has(WhyOwed::Due) => {
+            return Some(Step::elsewhere("A later file has its rows. Review and approve that one."));
+        }
         FileState::RowsToFollow if !record.holds_up() => {
             return Some(Step::new(
                 Action::RunNow { tenant: job.tenant, destination: job.destination },
@@ -180,6 +183,11 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
     }
     Some(if has(WhyOwed::Bad) {
         Step::new(list, "Correct the bad rows at the source. They then go into the next file.")
+    } else if has(WhyOwed::Held) && record.was_not_approved() {
+        Step::new(
+            Action::Retry(job.into()),
+            "Correct the data, then retry it. That builds the file again, with all its rows that are on hold, for a new approval.",
+        )
     } else if has(WhyOwed::Held) {
         Step::new(
             give_up,
@@ -211,7 +219,7 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
 /// What to do about a failed piece that a plain retry cannot help.
 fn step_of_piece(record: &Record) -> Option<Step> {
     let advice = if record.job.failure_reason == Some(FailureReason::FinalNameOccupied) {
-        "Its name is taken, as happens when rows of a value come or change after its file has left. Tell the partner in another way, and give this piece up with its rows written off. If they accept a second file, add {key} to the name, and give it up with its rows owed."
+        "Its name is taken, as happens when rows of a value come or change after its file was sent. Tell the partner in another way, and give this piece up with its rows written off. If they accept a second file, add {key} to the name, and give it up with its rows owed. Its rows are owed too if the file in the way was not yours, and is gone."
     } else if record.conditions.replacement_has_file {
         return None;
     } else {

@@ -5,7 +5,7 @@
 
 mod v0_1;
 mod v0_2;
-mod v0_5;
+mod v0_6;
 
 use std::sync::Arc;
 
@@ -93,8 +93,8 @@ pub(crate) fn builder(
     Ok(match version {
         InterfaceVersion::V0_1_0 => Arc::new(v0_1::BuilderPre::new(linked)?),
         InterfaceVersion::V0_2_0 => Arc::new(v0_2::BuilderPre::new(linked)?),
-        InterfaceVersion::V0_3_0 | InterfaceVersion::V0_4_0 | InterfaceVersion::V0_5_0 => {
-            Arc::new(v0_5::BuilderPre::new(linked)?)
+        InterfaceVersion::V0_3_0 | InterfaceVersion::V0_4_0 | InterfaceVersion::V0_5_0 | InterfaceVersion::V0_6_0 => {
+            Arc::new(v0_6::BuilderPre::new(linked)?)
         }
     })
 }
@@ -107,13 +107,13 @@ pub(crate) fn destination(
     Ok(match version {
         InterfaceVersion::V0_1_0 => Arc::new(v0_1::DestinationPre::new(linked)?),
         InterfaceVersion::V0_2_0 => Arc::new(v0_2::DestinationPre::new(linked)?),
-        InterfaceVersion::V0_3_0 | InterfaceVersion::V0_4_0 | InterfaceVersion::V0_5_0 => {
-            Arc::new(v0_5::DestinationPre::new(linked)?)
+        InterfaceVersion::V0_3_0 | InterfaceVersion::V0_4_0 | InterfaceVersion::V0_5_0 | InterfaceVersion::V0_6_0 => {
+            Arc::new(v0_6::DestinationPre::new(linked)?)
         }
     })
 }
 
 /// Wraps a linked reader. Its exports are the same in all versions that have readers.
 pub(crate) fn answers(linked: InstancePre<State>) -> wasmtime::Result<Arc<dyn AnswersWorld>> {
-    Ok(Arc::new(v0_5::AnswersPre::new(linked)?))
+    Ok(Arc::new(v0_6::AnswersPre::new(linked)?))
 }

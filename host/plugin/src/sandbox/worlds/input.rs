@@ -29,7 +29,7 @@ impl Host for State {
         let read = file.read_at(offset, most as usize).await;
         self.redact_last_error();
         if let (Some(reading), Ok(bytes)) = (&mut self.reading, &read) {
-            reading.remember(bytes);
+            reading.remember(offset, bytes);
         }
         Ok(read.map(Vec::from).map_err(|error| {
             self.note_fault(HostCallFault::Host { what: error.to_string(), remedy: Remedy::AnotherAttempt });

@@ -90,6 +90,8 @@ fn answers(linker: &mut Linker<State>, name: impl Fn(&str) -> String) -> wasmtim
         instance, "name-delivery", findings::Host::name_delivery,
         delivery: findings::Span, written: findings::Escaping
     );
+    function!(instance, "report-records", findings::Host::report_records, found: Vec<findings::OpenRecord>);
+    function!(instance, "stop-at", findings::Host::stop_at, offset: u64, is_after_trailer: bool);
     function!(instance, "report-count", findings::Host::report_count, counted: findings::Count);
     Ok(())
 }

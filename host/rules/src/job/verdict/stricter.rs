@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_the_stricter_ones() {
+    fn vrd_06_times_are_the_stricter_ones() {
         let (second, minute) = (Duration::from_secs(1), Duration::from_mins(1));
         let then = Contract { keeps: Some(minute), settle: Some(second), ..generous() };
         let now = Contract { keeps: Some(second), settle: Some(minute), ..generous() };

@@ -188,9 +188,23 @@ impl Example {
         let table = if returns.is_some() { "[[answers]]" } else { "[answers]" };
         let readers = answers.into_iter().chain(returns);
         let readers: Vec<_> = readers
-            .map(|((_, lines), name)| format!("\n{table}\nname = {}\n{}\n", Value::from(name), lines.trim_end()))
+            .map(|((_, lines), name)| {
+                format!("\n{table}\nname = {}\n{}\n", Value::from(name), self.with_details(lines, options))
+            })
             .collect();
         format!("\n[files]\ntemplate = \"{}\"\n{}", self.template.0, readers.concat())
+    }
+
+    /// Puts the given account or company in the place of the sample.
+    fn with_details(&self, lines: &str, options: &[(String, String)]) -> String {
+        let lines = lines.trim_end().lines().map(|line| {
+            let own = self.details.iter().find_map(|detail| {
+                let key = line.strip_suffix(&format!("{:?}", detail.sample))?;
+                Some(format!("{key}{}", Value::from(given(options, detail.option)?)))
+            });
+            own.unwrap_or_else(|| line.to_owned())
+        });
+        lines.collect::<Vec<_>>().join("\n")
     }
 
     /// The names and texts of the template, which has the given details, and of the calendar.

@@ -1,6 +1,8 @@
 //! `findings`: checks what a reader points to, cuts it out of the host's copy of the answer, and passes it on.
 
+mod coverage;
 mod pages;
+mod records;
 mod words;
 
 use std::collections::VecDeque;
@@ -9,11 +11,12 @@ use std::time::Duration;
 
 use tokio::sync::mpsc::Sender;
 use tokio::time::Instant;
-use waybill_rules::answers::{AnswerResult, Finding, MOST_REASON_CHARACTERS, MOST_WORD_BYTES, Subject};
+use waybill_rules::answers::{AnswerResult, Finding, MOST_REASON_CHARACTERS, MOST_WORD_BYTES, RecordKind, Subject};
 use waybill_rules::job::evidence::A_VALUE;
 use waybill_rules::job::remedy::Remedy;
 use waybill_spool::SpoolFile;
 
+use self::coverage::Coverage;
 use self::pages::{MOST_SPAN_BYTES, Pages};
 use super::State;
 use crate::sandbox::bindings::findings::{
@@ -41,6 +44,9 @@ pub(crate) struct Reading {
     receiver: Sender<Vec<Finding>>,
     record: Arc<ReadingRecord>,
     count: u64,
+    /// So many of those are records that the settings skip.
+    skipped: u64,
+    pub coverage: Coverage,
     notation: Option<Notation>,
     /// `None` if the reader's texts are not redacted.
     recent: Option<VecDeque<u8>>,
@@ -94,17 +100,20 @@ impl Reading {
             receiver,
             record,
             count: 0,
+            skipped: 0,
+            coverage: Coverage::default(),
             notation: None,
             recent: is_redacted.then(VecDeque::new),
         }
     }
 
     pub const fn is_empty(&self) -> bool {
-        self.count == 0
+        self.count == self.skipped
     }
 
     /// Notes bytes that the reader has received.
-    pub(super) fn remember(&mut self, bytes: &[u8]) {
+    pub(super) fn remember(&mut self, offset: u64, bytes: &[u8]) {
+        self.coverage.add(offset, offset + bytes.len() as u64);
         if let Some(recent) = &mut self.recent {
             recent.extend(bytes);
             recent.drain(..recent.len().saturating_sub(REMEMBERED_BYTES));
@@ -152,7 +161,7 @@ impl Reading {
         } else {
             let delivery = self.delivery(delivery, escaping).await?;
             let result = verdict.map_or(AnswerResult::Received, result_of);
-            Finding { delivery, subject: Subject::File, code: String::new(), result, is_notice: false, reason: None }
+            Finding::implied(delivery, Subject::File, result)
         };
         finding.subject = if code.is_some() || verdict.is_some() { Subject::Count(rows) } else { Subject::Total(rows) };
         finding.is_notice = false;
@@ -169,9 +178,7 @@ impl Reading {
         }
         self.admit(1)?;
         let delivery = self.delivery(Some(span), escaping).await?;
-        let (subject, result) = (Subject::Count(0), AnswerResult::Refused);
-        self.pass_on(vec![Finding { delivery, subject, code: String::new(), result, is_notice: false, reason: None }])
-            .await
+        self.pass_on(vec![Finding::implied(delivery, Subject::Count(0), AnswerResult::Refused)]).await
     }
 
     async fn take(&mut self, found: Vec<Statement>) -> Result<(), Refusal> {
@@ -242,16 +249,20 @@ impl Reading {
             (Some(AnswerResult::PartlyAccepted), Subject::Group(_)) => AnswerResult::Refused,
             (Some(result), _) => result,
         };
-        if reason.len() > MOST_REASONS {
+        let reason = self.reason(reason, escaping).await?;
+        Ok(Finding { delivery, subject, code, result, is_notice, reason, kind: RecordKind::Statement })
+    }
+
+    async fn reason(&mut self, spans: Vec<Span>, escaping: Escaping) -> Result<Option<String>, Refusal> {
+        if spans.len() > MOST_REASONS {
             return Err(by_the_reader("more than 8 reasons in a finding"));
         }
         let mut reasons = Vec::new();
-        for span in reason {
+        for span in spans {
             reasons.push(self.text(span, escaping, "a reason").await?);
         }
         reasons.retain(|text| !text.is_empty());
-        let reason = (!reasons.is_empty()).then(|| shortened(reasons.join(" ")));
-        Ok(Finding { delivery, subject, code, result, is_notice, reason })
+        Ok((!reasons.is_empty()).then(|| shortened(reasons.join(" "))))
     }
 
     async fn number(&mut self, span: Span, escaping: Escaping, what: &str) -> Result<u64, Refusal> {
@@ -336,6 +347,20 @@ impl Host for State {
         let Some(reading) = &mut self.reading else { return Ok(Err(outside_of_a_reading())) };
         let (taken, record) = (reading.take(found).await, Arc::clone(&reading.record));
         self.reply_to_reader(taken, &record)
+    }
+
+    async fn report_records(&mut self, found: Vec<reported::OpenRecord>) -> wasmtime::Result<Result<(), Failure>> {
+        self.usage.host_call("findings.report-records");
+        let Some(reading) = &mut self.reading else { return Ok(Err(outside_of_a_reading())) };
+        let (taken, record) = (reading.take_records(found).await, Arc::clone(&reading.record));
+        self.reply_to_reader(taken, &record)
+    }
+
+    async fn stop_at(&mut self, offset: u64, is_after_trailer: bool) -> wasmtime::Result<Result<(), Failure>> {
+        self.usage.host_call("findings.stop-at");
+        let Some(reading) = &mut self.reading else { return Ok(Err(outside_of_a_reading())) };
+        reading.coverage.stop_at(offset, is_after_trailer);
+        Ok(Ok(()))
     }
 
     async fn report_count(&mut self, counted: reported::Count) -> wasmtime::Result<Result<(), Failure>> {

@@ -137,7 +137,7 @@ fn files_that_prove_nothing_are_named() {
 }
 
 #[test]
-fn a_contract_that_changed_is_read_both_ways_and_the_stricter_counts() {
+fn vrd_06_a_contract_that_changed_is_read_both_ways_and_the_stricter_counts() {
     let (then, now) = (contract("ack/{key}.txt", "^OK"), contract("ack/{key}.txt", "^(OK|FINE)"));
     let reader = Reader::new(&then, &now).unwrap();
     let read = |bytes: &'static str| {

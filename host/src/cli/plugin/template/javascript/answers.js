@@ -1,7 +1,7 @@
 // Reads the partner's answers. Each line is `FILE|ROW|RESULT|REASON`, and the last one is `END`.
 
-import { report } from 'waybill:partner/findings@0.5.0';
-import { read } from 'waybill:partner/input@0.5.0';
+import { report } from 'waybill:partner/findings@0.6.0';
+import { read } from 'waybill:partner/input@0.6.0';
 
 /** Yields each line with its offset. A character stands for one byte, and only a chunk of the file is in memory. */
 function* lines() {

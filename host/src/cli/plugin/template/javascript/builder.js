@@ -1,6 +1,6 @@
 // Builds the partner's file: a header, a line for each row, and a trailer that counts them.
 
-import { open } from 'waybill:partner/source@0.5.0';
+import { open } from 'waybill:partner/source@0.6.0';
 
 export function declare() {
   return [{ name: 'sender', kind: { tag: 'text' }, required: true }];

@@ -1,8 +1,8 @@
 // Reads the partner's answers. Each line is `FILE|ROW|RESULT|REASON`, and the last one is `END`.
 
-import type { Declaration, FileKind, Meaning } from 'waybill:partner/answers@0.5.0';
-import { type Finding, report } from 'waybill:partner/findings@0.5.0';
-import { read } from 'waybill:partner/input@0.5.0';
+import type { Declaration, FileKind, Meaning } from 'waybill:partner/answers@0.6.0';
+import { type Finding, report } from 'waybill:partner/findings@0.6.0';
+import { read } from 'waybill:partner/input@0.6.0';
 
 /** Yields each line with its offset. A character stands for one byte, and only a chunk of the file is in memory. */
 function* lines(): Generator<[number, string]> {

@@ -1,7 +1,7 @@
 // Creates an upload at the partner's API, sends the file, and commits it. The routes are in partner.toml.
 
-import type * as host from 'waybill:partner/destination@0.5.0';
-import type { ApiReply } from 'waybill:partner/remote@0.5.0';
+import type * as host from 'waybill:partner/destination@0.6.0';
+import type { ApiReply } from 'waybill:partner/remote@0.6.0';
 
 export const declare: typeof host.declare = () => {
   return [];

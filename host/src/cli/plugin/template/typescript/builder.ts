@@ -1,7 +1,7 @@
 // Builds the partner's file: a header, a line for each row, and a trailer that counts them.
 
-import type { Built, Declaration, File, Job } from 'waybill:partner/builder@0.5.0';
-import { open } from 'waybill:partner/source@0.5.0';
+import type { Built, Declaration, File, Job } from 'waybill:partner/builder@0.6.0';
+import { open } from 'waybill:partner/source@0.6.0';
 
 export function declare(): Declaration[] {
   return [{ name: 'sender', kind: { tag: 'text' }, required: true }];

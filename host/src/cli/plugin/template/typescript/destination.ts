@@ -1,6 +1,6 @@
 // Names the file and delivers it, followed by the empty done-file that the contract declares.
 
-import type * as host from 'waybill:partner/destination@0.5.0';
+import type * as host from 'waybill:partner/destination@0.6.0';
 
 export const declare: typeof host.declare = () => {
   return [];

@@ -1,0 +1,169 @@
+//! What all verbs share: the code of a plan, the audit of its steps, and the form of the answer.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use sha2::{Digest as _, Sha256};
+use uuid::Uuid;
+use waybill_operations::explain::{DeliveryState, Record};
+use waybill_operations::verbs::{self, wording};
+use waybill_operations::{Action, JobRef, Message, OperationError, command_line, jobs, words};
+use waybill_rules::verbs::{Obstacle, Plan, Step};
+use waybill_store::audit;
+
+use crate::audit_entry::{Entry, outcome_of};
+use crate::operation::{Context, Operation, Result};
+use crate::requests::fields::{Done, Words};
+
+pub(super) type Fields = Map<String, Value>;
+
+/// A plan, and what came of it. The other fields are those of the answer to its last step.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Performed {
+    pub plan: Plan,
+    /// Send this as `confirm`, and the request is refused if its plan is no longer this one.
+    pub plan_code: String,
+    pub created_jobs: Vec<Uuid>,
+    #[serde(flatten)]
+    pub more: Fields,
+}
+
+/// Collects the answer while the steps of a plan are taken.
+pub(super) struct Execution {
+    pub about: Performed,
+    pub lines: Vec<String>,
+    outcome: String,
+    dry_run: bool,
+    steps_taken: u64,
+}
+
+impl Execution {
+    /// Refuses a plan that is not the confirmed one.
+    pub fn begin(plan: Plan, confirm: Option<&str>, dry_run: bool) -> Result<Self> {
+        let rows: Vec<_> = plan.steps.iter().map(|step| step.rows.digest).collect();
+        let digest = Sha256::digest(json!([plan.steps, rows, plan.earlier_copies]).to_string());
+        let plan_code: String = data_encoding::HEXLOWER.encode(&digest).chars().take(8).collect();
+        let lines = wording::lines(&plan);
+        if confirm.is_some_and(|code| !code.trim().eq_ignore_ascii_case(&plan_code)) {
+            let text = format!(
+                "Nothing was changed, because the plan is no longer the one that you confirmed. It is now {plan_code}:\n{}",
+                lines.join("\n")
+            );
+            return Err(OperationError::conflict("PlanChanged", Message::new(text))
+                .with("plan_code", plan_code)
+                .with("plan", json!(plan)));
+        }
+        let about = Performed { plan, plan_code, created_jobs: Vec::new(), more: Fields::new() };
+        Ok(Self { about, lines, outcome: "DryRun".to_owned(), dry_run, steps_taken: 0 })
+    }
+
+    pub fn steps(&self) -> Vec<Step> {
+        self.about.plan.steps.clone()
+    }
+
+    pub fn has_one_step(&self) -> bool {
+        self.about.plan.steps.len() == 1
+    }
+
+    /// Notes the answer to a step, and returns its sentence.
+    pub fn note(&mut self, step: &Step, answer: Result<Done<Fields>>) -> Result<String> {
+        let done = answer.map_err(|error| self.interrupted(step, error))?;
+        if !self.dry_run {
+            let job = done.about.get("replacement").or(done.about.get("job")).filter(|_| step.effect.creates_job());
+            self.about.created_jobs.extend(job.map(Uuid::deserialize).transpose()?);
+            (self.outcome, self.steps_taken) = (done.outcome, self.steps_taken + 1);
+        }
+        self.about.more = done.about;
+        Ok(done.sentence)
+    }
+
+    /// Says which of several steps was refused, and how many were taken before it.
+    pub fn interrupted(&self, step: &Step, mut error: OperationError) -> OperationError {
+        let is_one_of_many = self.about.plan.steps.iter().any(|other| other.subject != step.subject);
+        if let (OperationError::Refused(refusal), true) = (&mut error, is_one_of_many) {
+            let mut start = format!("{}: ", words::bounded(&step.name, 200));
+            if self.steps_taken > 0 {
+                start = format!(
+                    "The plan stopped after {}. Repeat it for the rest.\n{start}",
+                    words::counted(self.steps_taken, "step")
+                );
+            }
+            refusal.message.0.splice(0..0, Message::new(start).0);
+        }
+        error
+    }
+
+    /// Says so if the rows of this job would wait for a file that no schedule creates.
+    pub fn advise_run(&mut self, record: &Record) {
+        let (tenant, destination) = (record.job.tenant, record.job.destination);
+        if !self.about.plan.needs_run {
+            return;
+        }
+        let command = if record.depends_on_period() {
+            "waybill job create`, for this job's period".to_owned()
+        } else {
+            command_line::command(&Action::RunNow { tenant, destination }) + "`"
+        };
+        self.lines.push(format!("No scheduled run will take these rows. Send the next file with `{command}."));
+    }
+
+    pub fn finish(mut self) -> Done<Performed> {
+        self.lines.retain(|line| !line.is_empty());
+        if self.dry_run && !self.lines.first().is_some_and(|line| line.starts_with("Nothing was")) {
+            self.lines.insert(0, "Nothing was changed. This is the plan:".to_owned());
+        }
+        if let (true, jobs @ 1..) = (self.dry_run, self.about.plan.unblocked_jobs) {
+            self.lines.push(format!("That unblocks {}.", words::counted(jobs, "waiting job")));
+        }
+        Done::new(&self.outcome, self.lines.join("\n"), self.about)
+    }
+}
+
+/// Runs a request as a step of a plan. Unless it is a dry run, the audit has it as if the caller had sent it.
+pub(super) async fn take<O: Operation>(context: &Context, request: O) -> Result<Done<Fields>> {
+    let input: Fields = serde_json::from_value(serde_json::to_value(&request)?)?;
+    let mut entry = Entry::of(&O::ROUTE, &context.caller, &input);
+    entry.request.tenant = Some(context.tenant);
+    let is_dry_run = input.get("dry_run") == Some(&Value::Bool(true));
+    let begun = if is_dry_run { None } else { Some(entry.record(&context.pool, None).await?) };
+    let result = Box::pin(request.run(context)).await.and_then(|answer| Ok(serde_json::to_value(answer)?));
+    if let Some(begun) = begun
+        && let Err(error) = audit::finish(&context.pool, begun, outcome_of(&result)).await
+    {
+        tracing::warn!(action = O::ROUTE.name, %error, "the audit lacks this outcome");
+    }
+    Ok(serde_json::from_value(result?)?)
+}
+
+pub(super) fn answer(outcome: &str, sentence: &str, fields: Value) -> Result<Done<Fields>> {
+    Ok(Done::new(outcome, sentence, serde_json::from_value(fields)?))
+}
+
+/// Only a dry run needs no reason.
+pub(super) fn reason(given: Option<&Words>, dry_run: bool) -> Result<Words> {
+    let words = given.cloned().or_else(|| dry_run.then(|| Words("a dry run".to_owned())));
+    words.ok_or_else(|| OperationError::invalid("give a reason, or ask for a dry run"))
+}
+
+/// The record of the latest job that the text names, or of the job that has delivered its file.
+pub(super) async fn delivery(context: &Context, typed: &str) -> Result<Record> {
+    let job = jobs::named(&context.pool, context.tenant, context.destinations(), typed).await?.to_read;
+    let record = jobs::record(&context.pool, job).await?;
+    let delivery = record.delivery();
+    if delivery.state == DeliveryState::Delivered && delivery.job != job.id && !record.needs_person() {
+        return jobs::record(&context.pool, JobRef { id: delivery.job, ..job }).await;
+    }
+    Ok(record)
+}
+
+/// Turns an obstacle into a refusal that also says what to do instead.
+pub(super) async fn planned(
+    context: &Context,
+    record: &Record,
+    plan: std::result::Result<Plan, Obstacle>,
+) -> Result<Plan> {
+    match plan {
+        Ok(plan) => Ok(plan),
+        Err(why) => Err(wording::refusal(why, &Box::pin(verbs::explain(&context.pool, (&record.job).into())).await?)),
+    }
+}

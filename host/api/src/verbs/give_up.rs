@@ -1,0 +1,134 @@
+//! The verb that ends a delivery.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use waybill_operations::explain::{Reach, Story};
+use waybill_operations::owed::dismiss::OneDismissal;
+use waybill_operations::{Message, OperationError, Refusal, RefusalKind, ids, jobs, rows};
+use waybill_rules::access::AccessRole;
+use waybill_rules::verbs::{self, Effect, Plan, Rows, RowsChoice, Step};
+use waybill_store::owed::problems;
+use waybill_store::rows::decisions::RowsDecision;
+
+use super::execution::{self, Execution, Fields, Performed, answer, take};
+use crate::authorize::require_role;
+use crate::operation::{Context, Operation, Result};
+use crate::requests::fields::{Done, Words};
+use crate::requests::holds::{GiveUpJob, ReleaseTurn};
+use crate::requests::owed::DismissJobs;
+use crate::route::Route;
+
+/// Abandon what is open beneath a file, a set or a run, and unblock later deliveries.
+///
+/// An approver can use it to refuse a file that awaits an approval, whose rows are then put on hold. One request takes up to 500 pieces.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GiveUp {
+    /// The job's delivery key or id. An expected file that has no job is named by the id of its problem.
+    pub job: String,
+    /// What becomes of its rows. It is needed where each row is sent once, or when it changes.
+    pub rows: Option<RowsDecision>,
+    /// It is needed unless this is a dry run.
+    pub reason: Option<Words>,
+    /// Let later jobs pass a job whose outcome is still unknown.
+    #[serde(default)]
+    pub anyway: bool,
+    /// Only return the plan.
+    #[serde(default)]
+    pub dry_run: bool,
+    /// The `plan_code` of a dry run. If the plan has changed since, the request is refused with `PlanChanged`.
+    pub confirm: Option<String>,
+}
+
+impl Operation for GiveUp {
+    type Answer = Done<Performed>;
+    const ROUTE: Route = Route {
+        other_role: Some(AccessRole::Approver),
+        ..Route::post("action.give_up", "/jobs/{job}/actions/give-up", AccessRole::Operator)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let record = match execution::delivery(context, &self.job).await {
+            Err(error @ OperationError::Refused(Refusal { kind: RefusalKind::NotFound, .. })) => {
+                let plan = self.of_expected_file(context).await?.ok_or(error)?;
+                return Ok(self.carry_out(context, plan).await?.finish());
+            }
+            found => found?,
+        };
+        let choice = match self.rows {
+            Some(RowsDecision::Owed) => Some(RowsChoice::Owed),
+            Some(RowsDecision::WrittenOff) => Some(RowsChoice::WrittenOff),
+            None if context.has_role(AccessRole::Operator) => None,
+            Some(RowsDecision::Held) | None => Some(RowsChoice::Held),
+        };
+        let facts = Box::pin(record.facts(&context.pool, Reach::OpenPieces)).await?;
+        let plan = execution::planned(context, &record, verbs::give_up(&facts, choice, self.anyway)).await?;
+        let mut execution = self.carry_out(context, plan).await?;
+        if execution.about.plan.has(Effect::CloseProblem) {
+            execution.lines.push(jobs::unexplained(Story::of(&record).standing.as_ref()).trim_start().to_owned());
+        } else if execution.about.plan.has(Effect::WriteOff) && !self.dry_run {
+            execution.lines.push(rows::await_journal(&context.pool).await?.trim_start().to_owned());
+        }
+        if execution.about.plan.has(Effect::WriteOff) && record.sends_changes() {
+            execution.lines.push("This covers only the values that were in the file. A row that has changed since, or changes later, is sent as a new version. `waybill row skip --keys` skips the present version.".to_owned());
+        }
+        execution.advise_run(&record);
+        Ok(execution.finish())
+    }
+}
+
+impl GiveUp {
+    async fn of_expected_file(&self, context: &Context) -> Result<Option<Plan>> {
+        let Some(subject) = ids::whole(&self.job) else { return Ok(None) };
+        let own =
+            waybill_operations::destinations::states(&context.pool, context.tenant, context.destinations()).await?;
+        let is_known =
+            problems::is_at(&context.pool, subject, &own.iter().map(|one| one.id).collect::<Vec<_>>()).await?;
+        let step =
+            Step { effect: Effect::CloseProblem, subject, name: "The expected file".to_owned(), rows: Rows::default() };
+        Ok(is_known.then(|| Plan::of(vec![step])))
+    }
+
+    async fn carry_out(&self, context: &Context, plan: Plan) -> Result<Execution> {
+        let mut execution = Execution::begin(plan, self.confirm.as_deref(), self.dry_run)?;
+        for step in execution.steps().iter().filter(|_| !self.dry_run && !execution.has_one_step()) {
+            self.take(context, step, true).await.map_err(|error| execution.interrupted(step, error))?;
+        }
+        for step in execution.steps() {
+            let sentence = execution.note(&step, self.take(context, &step, self.dry_run).await)?;
+            if step.effect == Effect::LetOthersPass {
+                execution.lines.push(sentence);
+            } else if execution.has_one_step() && !sentence.is_empty() {
+                // The request says what the plan's line says, and adds what to watch out for.
+                execution.lines.splice(..1, [sentence]);
+            }
+        }
+        Ok(execution)
+    }
+
+    async fn take(&self, context: &Context, step: &Step, dry_run: bool) -> Result<Done<Fields>> {
+        let (job, reason) = (step.subject.to_string(), execution::reason(self.reason.as_ref(), self.dry_run)?);
+        if !matches!(step.effect, Effect::CloseProblem | Effect::LetOthersPass) {
+            return take(context, GiveUpJob { job, rows: self.rows, reason, dry_run }).await;
+        }
+        require_role(&DismissJobs::ROUTE, &context.caller, Some(context.tenant))?;
+        if dry_run {
+            return answer("DryRun", "", json!({ "job": job }));
+        } else if step.effect == Effect::LetOthersPass {
+            return take(context, ReleaseTurn { job, reason }).await;
+        }
+        let mut done = take(context, DismissJobs { jobs: vec![job], destination: None, reason, dry_run }).await?;
+        let [one]: [OneDismissal; 1] = serde_json::from_value(done.about.remove("answers").unwrap_or_default())?;
+        if one.is_done() {
+            return answer(&one.outcome, &one.sentence, json!({ "job": one.job }));
+        }
+        let kind = if one.outcome == "NotFound" { RefusalKind::NotFound } else { RefusalKind::Conflict };
+        Err(OperationError::Refused(Refusal {
+            kind,
+            code: one.outcome,
+            message: Message::new(one.sentence),
+            details: Fields::new(),
+        }))
+    }
+}

@@ -1,0 +1,282 @@
+//! The two verbs that send: retry and resend.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use waybill_operations::explain::{DeliveryState, Reach, Record};
+use waybill_operations::verbs::{build_for_approval, key_for_approval};
+use waybill_operations::{JobRef, OperationError, jobs, words};
+use waybill_rules::access::AccessRole;
+use waybill_rules::verbs::{self, Effect, Obstacle, Plan, Step};
+
+use super::execution::{self, Execution, Fields, Performed, answer, take};
+use crate::operation::{Context, Operation, Result};
+use crate::requests::fields::{Done, Words};
+use crate::requests::replacements::ReplaceJob;
+use crate::requests::resends::ResendJob;
+use crate::requests::rows::ReleaseRows;
+use crate::route::Route;
+
+/// Send what was refused or not delivered beneath a file, a set or a run.
+///
+/// A failed file is replaced, refused rows go into the next file, and a file that was not approved is built again. It never sends
+/// an accepted or written-off row, or a file whose outcome is unknown. One request takes up to 500 pieces.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
+pub struct Retry {
+    /// The job's delivery key, its id, or the beginning of that.
+    pub job: String,
+    /// It is needed unless this is a dry run.
+    pub reason: Option<Words>,
+    /// Your statement that earlier attempts can no longer upload their file, and why.
+    pub cannot_upload: Option<String>,
+    /// Where the partner's agreement to an overwrite is recorded.
+    pub overwrite_agreement: Option<String>,
+    /// The partner has removed the file that was last seen.
+    #[serde(default)]
+    pub file_removed: bool,
+    /// Refuse if the file may have arrived, a newer one has its name, or the delivery was canceled or is too late.
+    #[serde(default)]
+    pub only_if_unsent: bool,
+    /// Build the file anew with today's data, although the first one is kept.
+    #[serde(default)]
+    pub build_anew: bool,
+    /// Only return the plan.
+    #[serde(default)]
+    pub dry_run: bool,
+    /// The `plan_code` of a dry run. If the plan has changed since, the request is refused with `PlanChanged`.
+    pub confirm: Option<String>,
+}
+
+impl Operation for Retry {
+    type Answer = Done<Performed>;
+    const ROUTE: Route = Route::post("action.retry", "/jobs/{job}/actions/retry", AccessRole::Replacer);
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let record = execution::delivery(context, &self.job).await?;
+        let facts = Box::pin(record.facts(&context.pool, Reach::TroubledPieces)).await?;
+        let plan = verbs::retry(&facts, self.build_anew);
+        // That refusal names the job which is under way.
+        if plan == Err(Obstacle::UnderWay) && !facts.is_run {
+            self.replacement(record.job.id, true)?.replace(context, true).await?;
+        }
+        let plan = execution::planned(context, &record, plan).await?;
+        if self.has_statements() && !plan.steps.iter().any(|step| step.effect.creates_job()) {
+            return Err(OperationError::invalid(
+                "refused rows are sent with the next file, so this creates no job; give only a reason",
+            ));
+        }
+        Box::pin(self.carry_out(context, &record, plan, true)).await
+    }
+}
+
+impl Retry {
+    const fn has_statements(&self) -> bool {
+        self.cannot_upload.is_some()
+            || self.overwrite_agreement.is_some()
+            || self.file_removed
+            || self.only_if_unsent
+            || self.build_anew
+    }
+
+    async fn carry_out(
+        &self,
+        context: &Context,
+        record: &Record,
+        plan: Plan,
+        only_if_settled: bool,
+    ) -> Result<Done<Performed>> {
+        let mut execution = Execution::begin(plan, self.confirm.as_deref(), self.dry_run)?;
+        for step in execution.steps().iter().filter(|_| !self.dry_run && !execution.has_one_step()) {
+            self.take(context, record, step, only_if_settled, true)
+                .await
+                .map_err(|error| execution.interrupted(step, error))?;
+        }
+        for step in execution.steps() {
+            let sentence =
+                execution.note(&step, self.take(context, record, &step, only_if_settled, self.dry_run).await)?;
+            let notes = ["notes", "left_out"]
+                .into_iter()
+                .filter_map(|name| execution.about.more.get(name)?.as_array())
+                .flatten();
+            for note in notes.filter_map(|note| note.as_str()) {
+                if !execution.lines.iter().any(|line| line == note) {
+                    execution.lines.push(note.to_owned());
+                }
+            }
+            if execution.has_one_step() && step.effect.creates_job() && !self.dry_run {
+                execution.lines.push(words::sentence(&sentence));
+            }
+        }
+        execution.advise_run(record);
+        Ok(execution.finish())
+    }
+
+    async fn take(
+        &self,
+        context: &Context,
+        record: &Record,
+        step: &Step,
+        only_if_settled: bool,
+        dry_run: bool,
+    ) -> Result<Done<Fields>> {
+        let reason = execution::reason(self.reason.as_ref(), self.dry_run)?;
+        match (step.effect, dry_run) {
+            (Effect::BuildForApproval, true) => {
+                answer("DryRun", "", json!({ "delivery_key": key_for_approval(&context.pool, &record.job).await? }))
+            }
+            (Effect::BuildForApproval, false) => {
+                let made = Box::pin(build_for_approval(&context.pool, &record.job, &context.by(), &reason.0)).await?;
+                answer(
+                    "Created",
+                    &format!("The new job is {}.", made.delivery_key),
+                    json!({ "job": made.job, "delivery_key": made.delivery_key }),
+                )
+            }
+            (Effect::SendRowsOfRefusedFile | Effect::SendRefusedRows, _) => {
+                let request = ReleaseRows {
+                    destination: record.job.destination.to_string(),
+                    query: None,
+                    keys: Vec::new(),
+                    key_file: None,
+                    job: Some(step.subject.to_string()),
+                    refused: step.effect == Effect::SendRefusedRows,
+                    only_own_file: true,
+                    anyway: false,
+                    reason,
+                    dry_run,
+                };
+                take(context, request).await
+            }
+            (_, true) => {
+                let tried = self.replacement(step.subject, only_if_settled)?.replace(context, true).await?.about;
+                answer("DryRun", "", json!({ "job": tried.job, "notes": tried.notes }))
+            }
+            (_, false) => take(context, self.replacement(step.subject, only_if_settled)?).await,
+        }
+    }
+
+    fn replacement(&self, job: uuid::Uuid, only_if_settled: bool) -> Result<ReplaceJob> {
+        let Self { cannot_upload, overwrite_agreement, file_removed, only_if_unsent, build_anew, .. } = self.clone();
+        let (job, reason) = (job.to_string(), execution::reason(self.reason.as_ref(), self.dry_run)?.0);
+        Ok(ReplaceJob {
+            job,
+            reason,
+            cannot_upload,
+            overwrite_agreement,
+            file_removed,
+            only_if_unsent,
+            only_if_settled,
+            build_anew,
+        })
+    }
+}
+
+/// Send a file once more that has arrived, or may have.
+///
+/// A delivered file or set is sent from its kept bytes, as a new delivery. With `anyway`, a file whose outcome is unknown is
+/// replaced. Only that takes the statements from `cannot_upload` to `build_anew`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
+pub struct Resend {
+    /// The job's delivery key, its id, or the beginning of that.
+    pub job: String,
+    /// It is needed unless this is a dry run.
+    pub reason: Option<Words>,
+    /// Another name for the file. One without a folder stays in the folder of the first.
+    pub name: Option<String>,
+    /// The name of the one file of a set that is sent again.
+    pub file: Option<String>,
+    /// Send it although the outcome of the first copy is unknown, or the partner has accepted a part of it.
+    #[serde(default)]
+    pub anyway: bool,
+    /// Your statement that earlier attempts can no longer upload their file, and why.
+    pub cannot_upload: Option<String>,
+    /// Where the partner's agreement to an overwrite is recorded.
+    pub overwrite_agreement: Option<String>,
+    /// The partner has removed the file that was last seen.
+    #[serde(default)]
+    pub file_removed: bool,
+    /// Refuse if the file may have arrived, a newer one has its name, or the delivery was canceled or is too late.
+    #[serde(default)]
+    pub only_if_unsent: bool,
+    /// Build the file anew with today's data, although the first one is kept.
+    #[serde(default)]
+    pub build_anew: bool,
+    /// Only return the plan.
+    #[serde(default)]
+    pub dry_run: bool,
+    /// The `plan_code` of a dry run. If the plan has changed since, the request is refused with `PlanChanged`.
+    pub confirm: Option<String>,
+}
+
+impl Operation for Resend {
+    type Answer = Done<Performed>;
+    const ROUTE: Route = Route::post("action.resend", "/jobs/{job}/actions/resend", AccessRole::Replacer);
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let Self {
+            job,
+            reason,
+            name,
+            file,
+            anyway,
+            cannot_upload,
+            overwrite_agreement,
+            file_removed,
+            only_if_unsent,
+            build_anew,
+            dry_run,
+            confirm,
+        } = self;
+        let retry = Retry {
+            job,
+            reason,
+            cannot_upload,
+            overwrite_agreement,
+            file_removed,
+            only_if_unsent,
+            build_anew,
+            dry_run,
+            confirm,
+        };
+        let (pool, mut record) = (&context.pool, execution::delivery(context, &retry.job).await?);
+        if let Some(name) = &file {
+            record = jobs::record(pool, (&jobs::file_of(pool, &record.job, name).await?).into()).await?;
+        }
+        let mut facts = Box::pin(record.facts(pool, Reach::OwnFiles)).await?;
+        if file.is_some() {
+            facts.named.contents = record.own_contents();
+        }
+        let plan = verbs::resend(&facts, anyway && name.is_none() && file.is_none(), build_anew);
+        if !plan.has(Effect::SendCopy) {
+            return Box::pin(retry.carry_out(context, &record, plan, false)).await;
+        } else if retry.has_statements() {
+            return Err(OperationError::invalid(
+                "the options for an unknown outcome need `anyway`, and a file whose outcome is unknown",
+            ));
+        } else if record.delivery().state != DeliveryState::Delivered {
+            // The name must then leave no doubt about the job.
+            context.job(&retry.job).await?;
+        }
+        let plan = Plan { earlier_copies: waybill_store::verbs::copies(pool, record.job.id).await?, ..plan };
+        let mut execution = Execution::begin(plan, retry.confirm.as_deref(), dry_run)?;
+        let (job, reason) = (JobRef::from(&record.job), execution::reason(retry.reason.as_ref(), dry_run)?);
+        if dry_run {
+            jobs::prepare_resend(
+                pool,
+                job,
+                jobs::ResendRequest { by: context.by(), reason: reason.0, name, file, anyway },
+            )
+            .await?;
+            jobs::require_resendable(pool, job).await?;
+        } else if let Some(step) = execution.steps().first() {
+            let sentence = execution
+                .note(step, take(context, ResendJob { job: job.id.to_string(), reason, name, file, anyway }).await)?;
+            execution.lines.push(sentence);
+        }
+        Ok(execution.finish())
+    }
+}

@@ -1,0 +1,104 @@
+//! The verb that states whether a file has arrived.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_operations::explain::{DeliveryState, Reach, Record};
+use waybill_operations::verbs::wording;
+use waybill_operations::{JobRef, OperationError, Outcome, jobs};
+use waybill_rules::access::AccessRole;
+use waybill_rules::job::status::Role;
+use waybill_rules::verbs;
+
+use super::execution::{self, Execution, Performed, take};
+use crate::operation::{Context, Operation, Result};
+use crate::requests::decisions::{CorrectJob, ReconcileJob};
+use crate::requests::fields::{Done, job_tag};
+use crate::route::Route;
+
+/// State whether a file has arrived, whatever is recorded so far. No file is moved.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Settle {
+    /// The job's delivery key, its id, or the beginning of that.
+    pub job: String,
+    pub outcome: Outcome,
+    /// The attempt that you decide about; the current one by default.
+    pub attempt: Option<Uuid>,
+    /// It is needed unless this is a dry run, and so is `evidence`.
+    pub reason: Option<String>,
+    /// Where the evidence is: a ticket, an email, a log.
+    pub evidence: Option<String>,
+    /// Overturn an outcome that is already recorded. This is possible only once.
+    #[serde(default)]
+    pub anyway: bool,
+    /// For a delivered job that turns out to have failed: `NotDelivered` (the default), `FinalNameOccupied` or `OriginalDelivered`.
+    pub failure_reason: Option<String>,
+    /// Only return the plan.
+    #[serde(default)]
+    pub dry_run: bool,
+    /// The `plan_code` of a dry run. If the plan has changed since, the request is refused with `PlanChanged`.
+    pub confirm: Option<String>,
+}
+
+impl Operation for Settle {
+    type Answer = Done<Performed>;
+    const ROUTE: Route = Route {
+        login: Role::Corrector,
+        ..Route::post("action.settle", "/jobs/{job}/actions/settle", AccessRole::Reconciler)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let record = self.meant(context).await?;
+        let mut facts = Box::pin(record.facts(&context.pool, Reach::Advice)).await?;
+        if !record.held {
+            facts.named.contents = record.own_contents();
+        }
+        let Self { outcome, attempt, anyway, failure_reason, dry_run, .. } = self.clone();
+        let plan = verbs::settle(&facts, outcome == Outcome::Completed, anyway || dry_run);
+        let mut execution =
+            Execution::begin(execution::planned(context, &record, plan).await?, self.confirm.as_deref(), dry_run)?;
+        let [reason, evidence] = [self.reason, self.evidence]
+            .map(|words| words.or(dry_run.then(|| "a dry run".to_owned())).unwrap_or_default());
+        let job = record.job.id.to_string();
+        let done = if facts.named.recorded_outcome.is_some() {
+            let if_match = job_tag(0, record.job.status.as_str());
+            take(context, CorrectJob { job, if_match, to: outcome, failure_reason, attempt, reason, evidence, dry_run })
+                .await
+        } else if failure_reason.is_some() {
+            Err(OperationError::invalid("a failure code is only for a job that is recorded as delivered"))
+        } else {
+            take(context, ReconcileJob { job, outcome, attempt, reason, evidence, dry_run }).await
+        };
+        if facts.named.recorded_outcome.is_some() && !anyway {
+            execution.lines.push(wording::obstacle(verbs::Obstacle::OppositeRecorded).to_owned());
+        }
+        let owed = &execution.about.plan.sent;
+        execution
+            .lines
+            .extend((!owed.is_empty()).then(|| {
+                format!("The partner is owed {} again, so a later file can send those.", wording::rows(owed))
+            }));
+        if let Some(step) = execution.steps().first() {
+            let sentence = execution.note(step, done)?;
+            execution.lines.insert(0, sentence);
+        }
+        Ok(execution.finish())
+    }
+}
+
+impl Settle {
+    /// A key stands for its job whose outcome is unknown, also if a later one has ended. Otherwise it must leave no doubt.
+    async fn meant(&self, context: &Context) -> Result<Record> {
+        let named = jobs::named(&context.pool, context.tenant, context.destinations(), &self.job).await?;
+        let record = jobs::record(&context.pool, named.to_read).await?;
+        let delivery = record.delivery();
+        if delivery.state == DeliveryState::Unknown
+            && delivery.job != record.job.id
+            && record.job.delivery_key == self.job
+        {
+            return jobs::record(&context.pool, JobRef { id: delivery.job, ..named.to_read }).await;
+        }
+        named.doubt.map_or(Ok(record), Err)
+    }
+}

@@ -1,0 +1,212 @@
+//! Reads the facts from which `waybill_rules::verbs` makes a plan.
+
+use serde_json::Value;
+use uuid::Uuid;
+use waybill_rules::answers::AnswerResult;
+use waybill_rules::job::status::Status;
+use waybill_rules::verbs::{Arrival, Delivery, File, Refusal, Rows, Stakes, Sum};
+use waybill_store::owed::problems::FileState;
+use waybill_store::rows::of_job::FateOfRows;
+use waybill_store::{self as store, Pool, RegisteredTerms, StoreError};
+
+use super::{DeliveryState, Record, Story, file_set};
+use crate::action::Action;
+
+/// How much of a delivery is read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    /// Enough to tell whether a retry would do anything: a few pieces, and no rows of undelivered files.
+    Advice,
+    /// The files of a set, but no pieces.
+    OwnFiles,
+    TroubledPieces,
+    /// Also the pieces that wait to be sent.
+    OpenPieces,
+}
+
+impl Reach {
+    const fn most_pieces(self) -> u16 {
+        match self {
+            Self::OwnFiles => 0,
+            Self::Advice => 5,
+            Self::TroubledPieces | Self::OpenPieces => 500,
+        }
+    }
+}
+
+impl Record {
+    pub async fn facts(&self, pool: &Pool, reach: Reach) -> Result<Delivery, StoreError> {
+        let (job, set) = (&self.job, self.conditions.set.as_ref());
+        let terms = store::registered_terms(pool, job.tenant, job.destination).await?;
+        let mut ids = self.related_files(pool, reach).await?;
+        let has_more = self.conditions.pieces.is_some() && ids.len() > reach.most_pieces().into();
+        ids.truncate(ids.len() - usize::from(has_more));
+        let mut beneath = Vec::new();
+        for id in ids {
+            let Some(other) = store::find_job(pool, id).await? else { continue };
+            beneath.push(Box::pin(Self::read_alone(pool, other)).await?.file(pool, terms.as_ref(), reach).await?);
+        }
+        let is_member = set.is_some_and(waybill_rules::file_set::FileSet::is_member);
+        let siblings = if is_member { std::mem::take(&mut beneath) } else { Vec::new() };
+        let is_enabled = self.destination.as_ref().is_some_and(|state| state.enabled);
+        Ok(Delivery {
+            named: self.file(pool, terms.as_ref(), reach).await?,
+            beneath,
+            has_more,
+            is_run: self.conditions.pieces.is_some(),
+            has_refused_siblings: siblings.iter().any(|file| !file.rows.refused.is_empty()),
+            is_retired: !is_enabled && crate::destinations::is_retired(pool, job.destination).await?,
+            has_next_run: is_enabled
+                && terms.is_some_and(|terms| terms.rules.pointer("/schedules/0").is_some())
+                && !self.depends_on_period(),
+            blocked_jobs: if self.holds_up() && self.delivery().state != DeliveryState::Found {
+                Some(store::verbs::queued_beside(pool, job.id).await?)
+            } else {
+                None
+            },
+        })
+    }
+
+    /// The pieces of its run, with one more if there are too many, or the other files of its set that are missing or refused.
+    async fn related_files(&self, pool: &Pool, reach: Reach) -> Result<Vec<Uuid>, StoreError> {
+        if self.conditions.pieces.is_some() {
+            return store::verbs::pieces(pool, self.job.id, reach == Reach::OpenPieces, reach.most_pieces() + 1).await;
+        }
+        let Some(set) = &self.conditions.set else { return Ok(Vec::new()) };
+        let others = set
+            .files
+            .iter()
+            .filter(|file| file.status == Status::Completed && file.delivery_key != self.job.delivery_key);
+        let mut ids = store::verbs::objected_to(pool, &others.map(|file| file.job).collect::<Vec<_>>()).await?;
+        ids.extend(file_set::member_in_the_way(&self.job, &self.conditions));
+        Ok(ids)
+    }
+
+    async fn file(&self, pool: &Pool, terms: Option<&RegisteredTerms>, reach: Reach) -> Result<File, StoreError> {
+        let (job, story, refusal) = (&self.job, Story::of_own_file(self), self.refusal());
+        let recommended = story.recommended.iter().filter_map(|one| one.action.as_ref());
+        let offers: Vec<_> = recommended
+            .chain(story.next.iter().filter_map(|step| step.action.as_ref()))
+            .chain(&story.way_out)
+            .collect();
+        let offered =
+            offers.iter().find_map(|action| if let Action::Replace { job, .. } = action { Some(job.id) } else { None });
+        let with_unsent = (reach != Reach::Advice || self.was_not_approved()) && self.conditions.resends.is_none();
+        let mut rows = Stakes::default();
+        if let Some(known) = &self.rows {
+            rows =
+                store::verbs::stakes(pool, job.id, refusal.map(|kind| kind == Refusal::WholeFile), with_unsent).await?;
+            rows.stuck.count += known.owed.dropped;
+        }
+        let is_in_doubt = self.rows.as_ref().is_some_and(|rows| rows.fate == FateOfRows::InDoubt);
+        Ok(File {
+            job: job.id,
+            name: job.delivery_key.clone(),
+            arrival: match story.delivery.state {
+                DeliveryState::Delivered => Arrival::Delivered,
+                DeliveryState::UnderWay => Arrival::UnderWay,
+                DeliveryState::AwaitsStandingOrder | DeliveryState::NotDelivered if !is_in_doubt => {
+                    Arrival::NotDelivered
+                }
+                _ => Arrival::Unknown,
+            },
+            recorded_outcome: matches!(job.status, Status::Completed | Status::Failed)
+                .then_some(job.status == Status::Completed),
+            // The request knows best why a single failed job cannot be replaced.
+            replaceable: offered
+                .or((job.status == Status::Failed && self.conditions.piece_of.is_none()).then_some(job.id)),
+            is_kept: self.conditions.replacement_has_file || self.conditions.upload.is_some(),
+            was_not_approved: self.was_not_approved(),
+            refusal,
+            is_before_loss: refusal == Some(Refusal::WholeFile)
+                && self.rows.as_ref().is_some_and(|rows| rows.is_before_loss),
+            has_fixed_name: terms.is_some_and(|terms| self.has_fixed_name(terms)),
+            is_only_a_problem: story.delivery.state != DeliveryState::AwaitsStandingOrder
+                && offers.iter().any(|action| matches!(action, Action::Dismiss(_))),
+            has_ledger: self.withholds_rows(),
+            has_only_stuck_rows: self.state_with_rows() == Some(FileState::RowsOwed),
+            contents: self.contents(),
+            rows,
+        })
+    }
+
+    /// What the partner has refused of this one file, unless their answers disagree or another copy may have been accepted.
+    fn refusal(&self) -> Option<Refusal> {
+        let standing = self.family.standing_of_file(&self.job);
+        if self.job.status != Status::Completed || !self.withholds_rows() {
+            None
+        } else if self.is_refused() {
+            (self.unrefused_copy.is_none() && !standing.is_some_and(|one| one.is_disputed))
+                .then_some(Refusal::WholeFile)
+        } else {
+            let open = standing.filter(|one| one.result == Some(AnswerResult::PartlyAccepted) && one.needs_person)?;
+            open.has_rows_to_release.then_some(Refusal::SomeRows)
+        }
+    }
+
+    pub(super) fn was_not_approved(&self) -> bool {
+        let conditions = &self.conditions;
+        let is_own = conditions.set.as_ref().is_none_or(|set| !set.is_member() && !set.has_begun);
+        self.job.status == Status::Canceled
+            && !self.key_in_doubt()
+            && is_own
+            && (conditions.upload.is_none() && conditions.resends.is_none())
+            && self.family.arrivals().next().is_none()
+            && conditions.keeping.approval
+            && conditions.kept.as_ref().is_some_and(|kept| kept.approved_by.is_none())
+    }
+
+    /// True of a piece whose name, by the pattern in force, follows from its value alone.
+    fn has_fixed_name(&self, terms: &RegisteredTerms) -> bool {
+        let pattern = terms.manifest.pointer("/builder/members/0/name").and_then(Value::as_str);
+        let Some(((before, after), kept)) =
+            pattern.and_then(|text| text.split_once("{value}")).zip(self.conditions.kept.as_ref())
+        else {
+            return false;
+        };
+        let fits = kept.name.strip_prefix(before).is_some_and(|rest| rest.contains(after));
+        fits && self.conditions.piece_of.is_some() && terms.contract.get("names_reused") != Some(&true.into())
+    }
+
+    /// The rows of its file, or of all files if it is the job of a set.
+    fn contents(&self) -> Rows {
+        let count = match self.conditions.set.as_ref().filter(|set| !set.is_member()) {
+            Some(set) => set.files.iter().filter_map(|file| file.kept.rows).sum(),
+            None => {
+                self.conditions.kept.as_ref().and_then(|kept| kept.rows).or(self.conditions.rows).unwrap_or_default()
+            }
+        };
+        let sums = self.rows.iter().flat_map(|rows| &rows.sums).map(|sum| Sum {
+            query: sum.query.clone(),
+            currency: sum.currency.clone(),
+            rows: sum.rows,
+            amount: sum.sent.clone(),
+        });
+        Rows { sums: sums.collect(), ..Rows::counted(count) }
+    }
+
+    /// The rows of its own file alone, also if it is the job of a set. That last file is only counted.
+    pub fn own_contents(&self) -> Rows {
+        let last = self.conditions.set.as_ref().filter(|set| !set.is_member()).and(self.conditions.kept.as_ref());
+        last.map_or_else(|| self.contents(), |kept| Rows::counted(kept.rows.unwrap_or_default()))
+    }
+
+    /// True if a query uses `:period_start`, so that a later run would not find this job's rows.
+    pub fn depends_on_period(&self) -> bool {
+        self.rows.as_ref().is_some_and(|rows| rows.depends_on_period)
+    }
+
+    pub fn sends_changes(&self) -> bool {
+        self.conditions.keyed.queries.values().any(|rule| rule.send == waybill_rules::rows::SendRule::Changes)
+    }
+
+    /// True if the open problem of its delivery is about this very job.
+    pub fn needs_person(&self) -> bool {
+        self.problem.as_ref().is_some_and(|problem| problem.can_be_dismissed)
+    }
+
+    /// True of the job of a run, or of a set.
+    pub(crate) fn has_files_beneath(&self) -> bool {
+        self.conditions.pieces.is_some() || self.conditions.set.as_ref().is_some_and(|set| !set.is_member())
+    }
+}

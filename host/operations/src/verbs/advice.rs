@@ -1,0 +1,55 @@
+//! A retry is recommended only if its plan sends something.
+
+use waybill_rules::verbs::{self, Obstacle};
+use waybill_store::Pool;
+
+use super::wording;
+use crate::action::{Action, JobRef};
+use crate::error::OperationError;
+use crate::explain::{Reach, Recommendation, Story};
+use crate::jobs;
+
+const fn is_retry(action: &Action) -> bool {
+    matches!(
+        action,
+        Action::Retry(_)
+            | Action::ReleaseRows { .. }
+            | Action::ReleaseRefusedRows { .. }
+            | Action::Replace { is_unknown: false, .. }
+    )
+}
+
+/// The story of a job, with advice that its verb will follow.
+pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> {
+    let record = jobs::record(pool, job).await?;
+    let mut story = Story::of(&record);
+    let advised = story.recommended.as_ref().and_then(|one| one.action.clone());
+    let advises_retry = advised.as_ref().is_some_and(is_retry);
+    if record.held || !(advises_retry || record.has_files_beneath()) {
+        return Ok(story);
+    }
+    let facts = Box::pin(record.facts(pool, Reach::Advice)).await?;
+    let is_about_beneath = facts.is_run || !facts.refused().is_empty();
+    let is_read_differently = story.standing.as_ref().is_some_and(|one| one.answer_with_differences.is_some());
+    let give_up = Action::GiveUp { job, has_rows: facts.named.has_ledger };
+    match verbs::retry(&facts, false) {
+        Ok(_) if !advises_retry && is_about_beneath && !is_read_differently => {
+            let advice = "Fix the cause, then retry it. That sends what was refused or not delivered in any of its files, and nothing else.";
+            story.recommended = Some(Recommendation::new(&record, advice, Some(Action::Retry(job))));
+            story.way_out = Some(give_up);
+        }
+        Err(why) if advises_retry => {
+            story.next.retain(|step| !step.action.as_ref().is_some_and(is_retry));
+            let advice = match why {
+                Obstacle::Delivered => {
+                    "No refused row can be sent again safely. Ask the partner what they lack, resend those rows by their keys, and give this job up."
+                }
+                _ => wording::obstacle(why),
+            };
+            let ends = matches!(why, Obstacle::Retired | Obstacle::NameUsed);
+            story.recommended = Some(Recommendation::new(&record, advice, ends.then_some(give_up)));
+        }
+        Ok(_) | Err(_) => {}
+    }
+    Ok(story)
+}

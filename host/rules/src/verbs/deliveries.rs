@@ -1,0 +1,145 @@
+//! Retry, give up, resend and settle.
+
+use super::facts::{Arrival, Delivery, File, Refusal};
+use super::plan::{Effect, LeftOut, Obstacle, Plan, Step};
+use super::rows::Rows;
+
+/// Sends what was refused or not delivered beneath the job, and nothing else.
+pub fn retry(delivery: &Delivery, builds_anew: bool) -> Result<Plan, Obstacle> {
+    let plan = of_each(delivery, delivery.files(), |file| retry_file(file, builds_anew))?;
+    if delivery.is_retired { Err(Obstacle::Retired) } else { Ok(plan) }
+}
+
+fn retry_file(file: &File, builds_anew: bool) -> Result<Step, Obstacle> {
+    let refused = file.rows.refused.clone();
+    match (file.arrival, file.refusal.filter(|_| !refused.is_empty())) {
+        (Arrival::Unknown, _) => Err(Obstacle::OutcomeUnknown),
+        (Arrival::UnderWay, _) => Err(Obstacle::UnderWay),
+        (Arrival::Delivered, None) => Err(Obstacle::Delivered),
+        (Arrival::Delivered, Some(_)) if file.is_before_loss => Err(Obstacle::BeforeLoss),
+        (Arrival::Delivered, Some(_)) if file.has_fixed_name => Err(Obstacle::NameUsed),
+        (Arrival::Delivered, Some(Refusal::WholeFile)) => Ok(file.step(Effect::SendRowsOfRefusedFile, refused)),
+        (Arrival::Delivered, Some(Refusal::SomeRows)) => Ok(file.step(Effect::SendRefusedRows, refused)),
+        (Arrival::NotDelivered, _) => {
+            new_approval(file).or_else(|| replacement(file, builds_anew)).ok_or(Obstacle::NotReplaceable)
+        }
+    }
+}
+
+fn new_approval(file: &File) -> Option<Step> {
+    let rows: Rows = if file.has_ledger {
+        [&file.rows.held, &file.rows.due].into_iter().cloned().sum()
+    } else {
+        file.contents.clone()
+    };
+    // A replacement keeps the delivery key, so it is preferred unless it would leave out the rows on hold.
+    let is_needed = file.replaceable.is_none() || !file.rows.held.is_empty();
+    (file.was_not_approved && is_needed && !(file.has_ledger && rows.is_empty()))
+        .then(|| file.step(Effect::BuildForApproval, rows))
+}
+
+fn replacement(file: &File, builds_anew: bool) -> Option<Step> {
+    let effect = if file.is_kept && !builds_anew { Effect::SendKeptFile } else { Effect::BuildAgain };
+    let rows = if file.has_ledger { &file.rows.due } else { &file.contents };
+    Some(Step { subject: file.replaceable?, ..file.step(effect, rows.clone()) })
+}
+
+/// What a person says of the rows of a delivery that is given up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RowsChoice {
+    Owed,
+    WrittenOff,
+    Held,
+}
+
+/// Ends what is open beneath the job. Of a file that may have arrived, only its place in the order can be given up.
+///
+/// Rows that were retried are given up only once nothing else needs a decision, so that a later refusal cannot undo that retry.
+pub fn give_up(delivery: &Delivery, choice: Option<RowsChoice>, anyway: bool) -> Result<Plan, Obstacle> {
+    let effect = match choice {
+        None | Some(RowsChoice::Owed) => Effect::GiveUp,
+        Some(RowsChoice::WrittenOff) => Effect::WriteOff,
+        Some(RowsChoice::Held) => Effect::Hold,
+    };
+    // A run whose pieces are merely waiting can be canceled as a whole.
+    let has_problems = delivery.beneath.iter().any(|piece| piece.arrival != Arrival::UnderWay);
+    if delivery.is_run && (has_problems || (effect != Effect::GiveUp && !delivery.beneath.is_empty())) {
+        let keeps_retries = delivery.beneath.iter().any(File::needs_decision);
+        let plan = of_each(delivery, delivery.beneath.iter(), |piece| match piece.arrival {
+            Arrival::Unknown => Err(Obstacle::OutcomeUnknown),
+            Arrival::Delivered if piece.at_stake().is_empty() || (keeps_retries && !piece.needs_decision()) => {
+                Err(Obstacle::Delivered)
+            }
+            Arrival::Delivered | Arrival::UnderWay | Arrival::NotDelivered => Ok(piece.step(effect, piece.at_stake())),
+        })?;
+        let still_owed = delivery.beneath.iter().filter(|_| keeps_retries).map(File::retried).sum();
+        return choice.map(|_| Plan { still_owed, ..plan }).ok_or(Obstacle::RowsUndecided);
+    }
+    let (file, mut rows) = (&delivery.named, delivery.at_stake());
+    if delivery.is_run {
+        rows = delivery.files().map(File::at_stake).sum();
+    }
+    let step = match file.arrival {
+        // The files of a set share one problem, so closing it would write off the others' rows too.
+        Arrival::Delivered if delivery.has_refused_siblings => return Err(Obstacle::RefusedSiblings),
+        Arrival::Unknown if delivery.blocked_jobs.is_some() && choice.is_none() => {
+            anyway.then(|| file.step(Effect::LetOthersPass, Rows::default())).ok_or(Obstacle::UnknownAndBlocking)?
+        }
+        _ if file.is_only_a_problem && choice.is_none() && delivery.refused().is_empty() => {
+            file.step(Effect::CloseProblem, Rows::default())
+        }
+        Arrival::Unknown => return Err(Obstacle::OutcomeUnknown),
+        _ => file.step(if file.has_ledger || !rows.is_empty() { effect } else { Effect::GiveUp }, rows),
+    };
+    let still_owed = if delivery.files().any(File::needs_decision) { file.retried() } else { Rows::default() };
+    Ok(Plan { still_owed, unblocked_jobs: delivery.blocked_jobs.unwrap_or_default(), ..finished(delivery, vec![step]) })
+}
+
+/// Sends a second copy. A file that may not have arrived is replaced, if the person accepts that risk.
+pub fn resend(delivery: &Delivery, may_replace: bool, builds_anew: bool) -> Plan {
+    let mut missing = delivery.files().filter(|file| may_replace && file.arrival != Arrival::Delivered);
+    let (file, replacement) = (&delivery.named, missing.find_map(|file| replacement(file, builds_anew)));
+    Plan::of(vec![replacement.unwrap_or_else(|| file.step(Effect::SendCopy, file.contents.clone()))])
+}
+
+/// Records whether the file has arrived. A recorded outcome is overturned only on purpose.
+pub fn settle(delivery: &Delivery, is_delivered: bool, may_overturn: bool) -> Result<Plan, Obstacle> {
+    let file = &delivery.named;
+    match file.recorded_outcome {
+        Some(recorded) if recorded == is_delivered => return Err(Obstacle::AlreadyRecorded),
+        Some(_) if !may_overturn => return Err(Obstacle::OppositeRecorded),
+        Some(_) | None => {}
+    }
+    let effect = if is_delivered { Effect::RecordDelivered } else { Effect::RecordNotDelivered };
+    Ok(Plan {
+        sent: if file.has_ledger && !is_delivered { file.contents.clone() } else { Rows::default() },
+        unblocked_jobs: delivery.blocked_jobs.filter(|_| is_delivered).unwrap_or_default(),
+        ..Plan::of(vec![file.step(effect, file.contents.clone())])
+    })
+}
+
+/// Without any step, the result is the obstacle that tells a person most.
+fn of_each<'a>(
+    delivery: &Delivery,
+    files: impl Iterator<Item = &'a File>,
+    decide: impl Fn(&File) -> Result<Step, Obstacle>,
+) -> Result<Plan, Obstacle> {
+    let (mut steps, mut left_out, mut last) = (Vec::new(), Vec::new(), Obstacle::NotReplaceable);
+    for file in files {
+        match decide(file) {
+            Ok(step) => steps.push(step),
+            Err(why @ (Obstacle::Delivered | Obstacle::UnderWay)) => last = why,
+            Err(why) if delivery.is_run && file.job == delivery.named.job => last = why,
+            Err(why) => left_out.push(LeftOut { name: file.name.clone(), why }),
+        }
+    }
+    if steps.is_empty() {
+        return Err(left_out.first().map_or(last, |first| first.why));
+    }
+    Ok(Plan { left_out, has_more: delivery.has_more, ..finished(delivery, steps) })
+}
+
+fn finished(delivery: &Delivery, steps: Vec<Step>) -> Plan {
+    let awaits_file = steps.iter().any(|step| step.effect.awaits_next_file() && !step.rows.is_empty());
+    Plan { needs_run: awaits_file && !delivery.has_next_run && !delivery.is_retired, ..Plan::of(steps) }
+}

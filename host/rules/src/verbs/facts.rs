@@ -1,0 +1,130 @@
+//! What is known of a delivery before a person decides about it.
+
+use uuid::Uuid;
+
+use super::plan::{Effect, Step};
+use super::rows::Rows;
+
+/// The job that a person has named, and the files beneath it that a decision may concern.
+#[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct Delivery {
+    pub named: File,
+    /// The other files of its set, or the pieces of its run.
+    pub beneath: Vec<File>,
+    /// The run has further pieces to decide about, which one request cannot take.
+    pub has_more: bool,
+    pub is_run: bool,
+    /// If it is one file of a set: the partner has also refused rows in another.
+    pub has_refused_siblings: bool,
+    pub is_retired: bool,
+    /// A schedule is going to create a job whose query reaches back for owed rows.
+    pub has_next_run: bool,
+    /// How many later jobs wait for it. `None` if it does not hold up their order.
+    pub blocked_jobs: Option<u64>,
+}
+
+#[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct File {
+    pub job: Uuid,
+    /// Its delivery key.
+    pub name: String,
+    pub arrival: Arrival,
+    /// The outcome of this very job, if it has one: true for delivered.
+    pub recorded_outcome: Option<bool>,
+    /// The job that a replacement would replace, if there can be one.
+    pub replaceable: Option<Uuid>,
+    /// A replacement would send the same bytes.
+    pub is_kept: bool,
+    /// It was given up while it awaited an approval, and can be built again.
+    pub was_not_approved: bool,
+    pub refusal: Option<Refusal>,
+    /// Its refused rows may have been sent again in the time that a restore has lost.
+    pub is_before_loss: bool,
+    /// It is a piece whose name every later file with its rows would need too.
+    pub has_fixed_name: bool,
+    /// Nothing of it can be sent, blocks or is owed, and yet it needs a person.
+    pub is_only_a_problem: bool,
+    /// Each row is sent once, or when it changes.
+    pub has_ledger: bool,
+    /// Its file needs nobody, but some of its rows do.
+    pub has_only_stuck_rows: bool,
+    /// What is in the file, if that is known.
+    pub contents: Rows,
+    pub rows: Stakes,
+}
+
+/// The state of a file's delivery key, with all its jobs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Arrival {
+    UnderWay,
+    #[default]
+    Unknown,
+    Delivered,
+    NotDelivered,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Refusal {
+    WholeFile,
+    SomeRows,
+}
+
+/// The rows that the partner lacks. Accepted and written-off rows are in none of these groups.
+#[derive(Debug, Clone, Default)]
+pub struct Stakes {
+    pub refused: Rows,
+    /// They are in its waiting file, or would go into the next one.
+    pub due: Rows,
+    pub held: Rows,
+    /// They are invalid, missing or late.
+    pub stuck: Rows,
+    /// A later file has taken them.
+    pub carried: Rows,
+}
+
+impl Delivery {
+    pub fn files(&self) -> impl Iterator<Item = &File> {
+        self.beneath.iter().chain([&self.named])
+    }
+
+    pub fn refused(&self) -> Rows {
+        self.files().map(|file| file.rows.refused.clone()).sum()
+    }
+
+    /// The rows that giving up the named file or set decides about.
+    pub fn at_stake(&self) -> Rows {
+        let is_about_refusals = !self.is_run && self.named.arrival == Arrival::Delivered;
+        Some(self.refused())
+            .filter(|rows| is_about_refusals && !rows.is_empty())
+            .unwrap_or_else(|| self.named.at_stake())
+    }
+}
+
+impl File {
+    pub(super) fn at_stake(&self) -> Rows {
+        let Stakes { refused, due, held, stuck, carried } = self.rows.clone();
+        if !refused.is_empty() {
+            refused
+        } else if self.has_only_stuck_rows {
+            [held, stuck].into_iter().sum()
+        } else {
+            [due, held, stuck, carried].into_iter().sum()
+        }
+    }
+
+    pub(super) fn retried(&self) -> Rows {
+        [&self.rows.due, &self.rows.carried].into_iter().filter(|_| self.arrival == Arrival::Delivered).cloned().sum()
+    }
+
+    pub(super) fn needs_decision(&self) -> bool {
+        matches!(self.arrival, Arrival::Unknown | Arrival::NotDelivered)
+            || self.has_only_stuck_rows
+            || !self.rows.refused.is_empty()
+    }
+
+    pub(super) fn step(&self, effect: Effect, rows: Rows) -> Step {
+        Step { effect, subject: self.job, name: self.name.clone(), rows }
+    }
+}

@@ -1,0 +1,18 @@
+//! What would this command do? Each verb is a pure function from facts to a [`Plan`].
+//!
+//! A file, a set and a run are all a list of files, so a verb means the same for each. The dry run, the console's dialog and the
+//! execution use the same plan. Each of its steps is a request whose guards in the database have the last word.
+
+mod deliveries;
+mod facts;
+mod plan;
+mod resume;
+mod rows;
+#[cfg(test)]
+mod tests;
+
+pub use deliveries::{RowsChoice, give_up, resend, retry, settle};
+pub use facts::{Arrival, Delivery, File, Refusal, Stakes};
+pub use plan::{Effect, LeftOut, Obstacle, Plan, Step};
+pub use resume::{Destination, Statement, Waits, resume};
+pub use rows::{Rows, Sum};

@@ -1,0 +1,129 @@
+//! What a verb would do.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::rows::Rows;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Plan {
+    pub steps: Vec<Step>,
+    /// The rows that would be sent, now or with the next file.
+    pub sent: Rows,
+    pub written_off: Rows,
+    pub held: Rows,
+    /// The rows that an earlier retry has made due, and that this plan leaves so.
+    pub still_owed: Rows,
+    /// How many further copies of the file were sent or requested before.
+    pub earlier_copies: u64,
+    /// How many waiting jobs could go on.
+    pub unblocked_jobs: u64,
+    /// Rows would wait for the next file, and no schedule is going to create one.
+    pub needs_run: bool,
+    /// The files beneath the job that need a decision of their own.
+    pub left_out: Vec<LeftOut>,
+    /// The run has more pieces than one request takes, so the request must be repeated.
+    pub has_more: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "PlannedStep")]
+pub struct Step {
+    pub effect: Effect,
+    /// The id of a job or a destination.
+    pub subject: Uuid,
+    /// Its delivery key or name.
+    pub name: String,
+    pub rows: Rows,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Effect {
+    SendKeptFile,
+    BuildAgain,
+    /// A new job builds a file that was not approved, for a new approval.
+    BuildForApproval,
+    SendRowsOfRefusedFile,
+    SendRefusedRows,
+    SendCopy,
+    RecordDelivered,
+    RecordNotDelivered,
+    /// The delivery ends, and its rows, if it has any, go into the next file.
+    GiveUp,
+    WriteOff,
+    Hold,
+    CloseProblem,
+    LetOthersPass,
+    Check,
+    Resume,
+    Enable,
+    KeepLedger,
+    /// The rows of the step are those that the ledger forgets.
+    ResetLedger,
+    /// Rows that were written off, skipped or on hold are forgotten with the ledger.
+    ForgetWriteOffs,
+    ConfirmLedger,
+    RecordLastRun,
+    ApproveQuery,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LeftOut {
+    pub name: String,
+    pub why: Obstacle,
+}
+
+/// Why a verb does nothing with a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Obstacle {
+    Retired,
+    OutcomeUnknown,
+    /// The outcome is unknown, and later jobs wait for it.
+    UnknownAndBlocking,
+    Delivered,
+    UnderWay,
+    NotReplaceable,
+    BeforeLoss,
+    NameUsed,
+    RefusedSiblings,
+    RowsUndecided,
+    AlreadyRecorded,
+    OppositeRecorded,
+}
+
+impl Effect {
+    pub const fn creates_job(self) -> bool {
+        matches!(self, Self::SendKeptFile | Self::BuildAgain | Self::BuildForApproval | Self::SendCopy)
+    }
+
+    /// True if the step's rows go into whichever file comes next.
+    pub const fn awaits_next_file(self) -> bool {
+        matches!(self, Self::SendRowsOfRefusedFile | Self::SendRefusedRows | Self::GiveUp)
+    }
+
+    const fn sends(self) -> bool {
+        self.creates_job() || self.awaits_next_file() || matches!(self, Self::ResetLedger | Self::ForgetWriteOffs)
+    }
+}
+
+impl Plan {
+    pub fn of(steps: Vec<Step>) -> Self {
+        let total = |wanted: fn(Effect) -> bool| {
+            steps.iter().filter(|step| wanted(step.effect)).map(|step| step.rows.clone()).sum()
+        };
+        Self {
+            sent: total(Effect::sends),
+            written_off: total(|effect| effect == Effect::WriteOff),
+            held: total(|effect| effect == Effect::Hold),
+            steps,
+            ..Self::default()
+        }
+    }
+
+    pub fn has(&self, effect: Effect) -> bool {
+        self.steps.iter().any(|step| step.effect == effect)
+    }
+}

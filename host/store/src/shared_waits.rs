@@ -1,0 +1,66 @@
+//! Destinations that wait for one cause: a refused login, or a question about their common source.
+
+use uuid::Uuid;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+use crate::database::storable;
+
+pub struct Waiting {
+    pub destination: Uuid,
+    pub tenant: Uuid,
+    pub name: String,
+    pub is_enabled: bool,
+    pub queued_jobs: i64,
+    /// It waits for the same refused login. The value is true if that is the login of a source.
+    pub refusal_at_source: Option<bool>,
+    pub has_same_question: bool,
+}
+
+/// This destination, and those of all tenants that share a wait with it.
+pub async fn around(pool: &Pool, destination: Uuid) -> Result<Vec<Waiting>, StoreError> {
+    let query = sqlx::query_as!(
+        Waiting,
+        r#"-- store::shared_waits
+           SELECT id AS "destination!", tenant_id AS "tenant!", name AS "name!", enabled AS "is_enabled!",
+                  (SELECT count(*) FROM export_jobs WHERE destination_id = one.id AND status = 'Queued') AS "queued_jobs!",
+                  refused.is_at_source AS "refusal_at_source?", asked.other IS NOT NULL AS "has_same_question!"
+           FROM destinations AS one
+           LEFT JOIN same_refusal($1) AS refused ON refused.other = id
+           LEFT JOIN (SELECT DISTINCT other FROM same_question($1)) AS asked ON asked.other = id
+           WHERE id IN ($1, refused.other, asked.other) ORDER BY name, id"#,
+        destination
+    );
+    run!(pool, "shared_waits", query.fetch_all)
+}
+
+/// Lets the other destination ask this one's question now.
+pub async fn share_question(pool: &Pool, destination: Uuid, other: Uuid) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::share_question
+         SELECT FROM share_question($1, $2)",
+        destination,
+        other
+    );
+    run!(pool, "share_question", query.execute).map(drop)
+}
+
+/// Stops all destinations that read the database of this query with the same login. `version` is the digest of the caller's.
+pub async fn note_refused_source(
+    pool: &Pool,
+    destination: Uuid,
+    name: &str,
+    version: &str,
+    why: &str,
+) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::note_refused_source
+         SELECT FROM note_refused_source($1, $2, $3, $4)",
+        destination,
+        name,
+        version,
+        storable::text(why)
+    );
+    run!(pool, "note_refused_source", query.execute).map(drop)
+}

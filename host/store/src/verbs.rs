@@ -1,0 +1,111 @@
+//! The facts from which the plan of a verb is made, apart from those that a job's explanation has.
+
+use uuid::Uuid;
+use waybill_rules::verbs::{Rows, Sum};
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+
+struct Tally {
+    kind: String,
+    query: String,
+    currency: Option<String>,
+    count: i64,
+    total: Option<String>,
+    digest: i64,
+}
+
+fn of_kind(tallies: &[Tally], kind: &str) -> Rows {
+    let rows = |one: &Tally| {
+        let count = one.count.unsigned_abs();
+        let sum = one.currency.clone().zip(one.total.clone());
+        let sum = sum.map(|(currency, amount)| Sum { query: one.query.clone(), currency, rows: count, amount });
+        Rows { count, sums: sum.into_iter().collect(), digest: one.digest }
+    };
+    tallies.iter().filter(|one| one.kind == kind).map(rows).sum()
+}
+
+/// `is_refused_whole` is `None` unless the partner has refused the file or rows of it.
+pub async fn stakes(
+    pool: &Pool,
+    job: Uuid,
+    is_refused_whole: Option<bool>,
+    with_unsent: bool,
+) -> Result<waybill_rules::verbs::Stakes, StoreError> {
+    let query = sqlx::query_as!(
+        Tally,
+        r#"-- store::rows_at_stake
+           SELECT kind AS "kind!", query AS "query!", currency, count AS "count!", total, digest AS "digest!" FROM rows_at_stake($1, $2, $3)"#,
+        job,
+        is_refused_whole,
+        with_unsent
+    );
+    let all = run!(pool, "rows_at_stake", query.fetch_all)?;
+    let [refused, due, held, stuck, carried] =
+        ["refused", "due", "held", "stuck", "carried"].map(|kind| of_kind(&all, kind));
+    Ok(waybill_rules::verbs::Stakes { refused, due, held, stuck, carried })
+}
+
+/// What a destination would forget if its question were answered with no: the sent rows, and those that are written off or on hold.
+pub async fn ledgers(pool: &Pool, destination: Uuid) -> Result<[Rows; 2], StoreError> {
+    let query = sqlx::query_as!(
+        Tally,
+        r#"-- store::rows_in_ledgers
+           SELECT kind AS "kind!", query AS "query!", currency, count AS "count!", total, digest AS "digest!" FROM rows_in_ledgers($1)"#,
+        destination
+    );
+    let all = run!(pool, "rows_in_ledgers", query.fetch_all)?;
+    Ok(["sent", "written_off"].map(|kind| of_kind(&all, kind)))
+}
+
+/// The pieces of a run that need a person, and then, if asked for, those that have not been sent yet or whose rows are to follow.
+pub async fn pieces(pool: &Pool, run: Uuid, with_unsent: bool, most: u16) -> Result<Vec<Uuid>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::pieces_to_decide
+           SELECT piece AS "piece!" FROM export_jobs AS run, LATERAL (
+               SELECT job AS piece, delivery_key, 1 AS rank FROM troubled_pieces(run, $3)
+               UNION ALL
+               SELECT id, delivery_key, 2 FROM export_jobs AS piece WHERE $2 AND piece_of = coalesce(run.replaces_job_id, run.id)
+                 AND (status IN ('Queued', 'Running') OR (status = 'Completed' AND EXISTS (
+                     SELECT FROM problems WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key AND closed_at IS NULL)))) AS one
+           WHERE run.id = $1 GROUP BY piece, one.delivery_key ORDER BY min(rank), length(one.delivery_key), one.delivery_key LIMIT $3::integer"#,
+        run,
+        with_unsent,
+        i32::from(most)
+    );
+    run!(pool, "pieces_to_decide", query.fetch_all)
+}
+
+/// Those of these jobs against whose files the partner has said something.
+pub async fn objected_to(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::objected_files
+           SELECT job AS "job!" FROM unnest($1::uuid[]) AS job
+           WHERE latest_contradiction(job) IS NOT NULL OR (SELECT result FROM job_answers WHERE job_id = job) IN ('refused', 'partly_accepted')"#,
+        jobs
+    );
+    run!(pool, "objected_files", query.fetch_all)
+}
+
+/// How many other deliveries are queued at the destination of this job.
+pub async fn queued_beside(pool: &Pool, job: Uuid) -> Result<u64, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::queued_beside
+           SELECT count(*) AS "count!" FROM export_jobs AS own JOIN export_jobs AS other USING (destination_id)
+           WHERE own.id = $1 AND other.status = 'Queued' AND other.member_of IS NULL AND other.delivery_key <> owed_key(own)"#,
+        job
+    );
+    run!(pool, "queued_beside", query.fetch_one).map(i64::unsigned_abs)
+}
+
+/// How many resends the file of this job has.
+pub async fn copies(pool: &Pool, job: Uuid) -> Result<u64, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::copies_of_file
+           SELECT count(*) AS "count!" FROM export_jobs
+           WHERE resends = (SELECT coalesce(resends, id) FROM export_jobs WHERE id = $1) AND replaces_job_id IS NULL"#,
+        job
+    );
+    run!(pool, "copies_of_file", query.fetch_one).map(i64::unsigned_abs)
+}

@@ -1,0 +1,128 @@
+//! A bank's files also have other people's entries. Only a proven return counts, and no return is dropped.
+
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{SftpPartner, repository};
+
+use super::returns::{ach_return, bank, entries};
+use super::{MANIFEST, answer, revise};
+use crate::rows::state;
+
+/// Replaces the reader of returns with the one that the example had in 0.4.0.
+fn use_released_reader(acme: &SftpPartner, example: &str) -> anyhow::Result<()> {
+    let reader = std::fs::read_to_string(repository().join(format!("tests/released/readers-0.4.0/{example}.toml")))?;
+    let reader = reader.replace("returns/", "out/return").replace("= 900", "= 1");
+    Ok(std::fs::write(
+        acme.path(MANIFEST),
+        [acme.read(MANIFEST)?.rsplit_once("[[answers]]").unwrap().0, &reader].concat(),
+    )?)
+}
+
+/// Each entry has its direction, family, sub-family and amount, and then any id and details.
+fn notification(entries: &[&str]) -> String {
+    let entries = entries.iter().map(|entry| {
+        let mut words = entry.split(' ');
+        let [direction, family, sub_family, amount, id, more] =
+            std::array::from_fn(|_| words.next().unwrap_or_default());
+        let details = format!("<NtryDtls><TxDtls><Refs><EndToEndId>{id}</EndToEndId></Refs>{more}</TxDtls></NtryDtls>");
+        format!(
+            "<Ntry><Amt Ccy='USD'>{amount}</Amt><CdtDbtInd>{direction}</CdtDbtInd><BkTxCd><Domn><Fmly><Cd>{family}</Cd>\
+             <SubFmlyCd>{sub_family}</SubFmlyCd></Fmly></Domn></BkTxCd>{}</Ntry>",
+            if id.is_empty() { "" } else { &details }
+        )
+    });
+    let entries = entries.collect::<Vec<_>>().concat();
+    format!("<Document><BkToCstmrDbtCdtNtfctn><Ntfctn>{entries}</Ntfctn></BkToCstmrDbtCdtNtfctn></Document>")
+}
+
+const RETURNED_DEBIT: &str = "DBIT IDDT UPDD 19.90 R-1001 <RtrInf><Rsn><Cd>MD06</Cd></Rsn></RtrInf>";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_banks_ordinary_month_needs_a_person_only_for_what_may_be_our_return() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    bank(&acme, "sepa", "pain.001.xml.j2", "once")?;
+    let _host = acme.host().await?;
+    acme.delivered("first").await?;
+    let month = [
+        "DBIT ICDT ESCT 10.00 R-1001",
+        "DBIT ICDT SALA 52000",
+        "CRDT RCDT ESCT 75 R-1002",
+        "CRDT RCDT ESCT 10 NOTPROVIDED",
+        "CRDT IDDT ESDD 20 R-1002",
+        "DBIT IDDT UPDD 35",
+        RETURNED_DEBIT,
+        "CRDT ICDT RRTN 17.50 R-1002 <AmtDtls><InstdAmt><Amt>20</Amt></InstdAmt></AmtDtls>",
+    ];
+    let first = answer(&acme, "return-1.xml", notification(&month)).await?;
+    assert_eq!(acme.count("answers WHERE needs_person"), 0);
+    acme.run("waybill job answers first").says(0, &["R-1002", "17.50 USD of an original 20"]).omits(&["R-1001"]);
+
+    let id = answer(&acme, "return-2.xml", notification(&["CRDT ICDT RRTN 7.50 R-1001"])).await?;
+    acme.run(&format!("waybill answer show {id}")).says(0, &["another amount", "7.50 USD; we sent 10.00 USD"]);
+    acme.ok("waybill job give-up first --rows written-off --reason 'paid by check'");
+    acme.ok(&format!("waybill answer tie {id} --job first --reason 'the rest were charges'"));
+
+    // A wrong setting hides both returns for a while. Neither decision is lost.
+    revise(&acme, "account =", "row_id = 'instruction'\naccount =").await?;
+    revise(&acme, "row_id = 'instruction'", "").await?;
+    acme.ok(&format!("for id in {first} {id}; do waybill answer dismiss $id --reason compared; done"));
+    acme.ok("waybill job retry first --reason corrected");
+    acme.delivered("second").await?;
+    let second = String::from_utf8(acme.server.read("/second.csv").unwrap())?;
+    assert_eq!(["R-1001", "R-1002"].map(|id| second.contains(id)), [true, false]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_released_sepa_settings_neither_invent_nor_drop_a_return() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    bank(&acme, "sepa", "pain.001.xml.j2", "once")?;
+    use_released_reader(&acme, "sepa")?;
+    let _host = acme.host().await?;
+    acme.delivered("first").await?;
+    let without_details = answer(&acme, "return-1.xml", notification(&["CRDT ICDT RRTN 20"])).await?;
+    let open = acme.count("answers WHERE needs_person");
+    answer(&acme, "return-2.xml", notification(&[RETURNED_DEBIT])).await?;
+    assert_eq!((open, state(&acme, "first").as_str()), (1, "delivered"));
+    acme.run(&format!("waybill answer tie {without_details} --job first --reason guess")).says(4, &["--refused KEY"]);
+    acme.run("waybill config check").says(0, &["write builtin = \"camt054\""]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn ach_returns_are_safe_under_the_released_settings_and_the_built_in_reader_follows_a_banks_trace_numbers()
+-> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    bank(&acme, "nacha", "ach.txt.j2", "once")?;
+    use_released_reader(&acme, "nacha")?;
+    let _host = acme.host().await?;
+    acme.delivered("first").await?;
+    let is_refused = |id| acme.ok(&format!("waybill row find {id}")).stdout.contains("refused it");
+    let lines = |file: String| file.split_inclusive('\n').map(str::to_owned).collect::<Vec<_>>();
+
+    let mut rejected = lines(ach_return(2).replace("\n621", "\n622").replace("021000020004711", "REJ060300004711"));
+    rejected.remove(3);
+    answer(&acme, "return-rejected", rejected.concat()).await?;
+    let open = acme.count("answers WHERE needs_person");
+    // Another system's entry has no id.
+    let mut mixed = lines(ach_return(2));
+    mixed.insert(2, lines(ach_return(900).replace("R-1001", "      "))[2..4].concat());
+    answer(&acme, "return-mixed", mixed.concat()).await?;
+    let own_trace = answer(&acme, "return-1", ach_return(701)).await?;
+    let is_shown = acme.ok(&format!("waybill answer show {own_trace}")).stdout.contains("091000010000701, R-1001");
+    assert_eq!((open, is_refused("R-1002"), is_shown, is_refused("R-1001")), (1, true, true, false));
+
+    let manifest = acme.read(MANIFEST)?;
+    let built_in =
+        "= 'nacha'\nperiod_seconds = 600\nevery_seconds = 1\nrows_by = 'label'\noptions.company_id = '1234567890'";
+    revise(&acme, manifest.rsplit_once("builtin ").unwrap().1, built_in).await?;
+    acme.ok(&format!("waybill answer dismiss {own_trace} --reason compared"));
+    acme.ok("waybill job retry first --reason corrected");
+    acme.delivered("second").await?;
+    let id = answer(&acme, "return-2", ach_return(702)).await?;
+    acme.run(&format!("waybill answer show {id}")).says(0, &["091000010000702, R-1001", "said the same before"]);
+    acme.ok(&format!(
+        "waybill answer tie {id} --job second --reason asked; waybill job retry second --reason corrected"
+    ));
+    assert_eq!(entries(&acme, "third").await?, ["R-1001 005"]);
+    Ok(())
+}

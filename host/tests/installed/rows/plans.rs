@@ -1,0 +1,80 @@
+//! A verb says what it will send, and sends nothing else.
+
+use serde_json::json;
+use waybill_tests::ApiHost;
+use waybill_tests::sftp_partner::KEEPS;
+
+use super::{DESTINATIONS, MANIFEST, ids, payments, sql};
+use crate::answers::{BY_FILE, answer, read_answers};
+
+const READER: &str = "builtin = 'csv'\nname = 'out/*'\nunnamed_rows = 'accepted'";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_advised_retry_of_a_set_sends_only_its_refused_rows_and_only_as_confirmed() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    sql(&acme, "INSERT INTO source.payments SELECT generate_series(3, 12)");
+    acme.edit(DESTINATIONS, "row_key =", "amount = 'amount'\nrow_key =");
+    acme.ok(&format!("sed -i 's/^final = .*/final = \"*.csv\"/; /^name = /d' {MANIFEST}"));
+    acme.edit(
+        MANIFEST,
+        "[options]",
+        "[[member]]\nname = '{key}-{part}.csv'\nquery = 'rows'\nsplit = { rows = 4 }\n[options]",
+    );
+    read_answers(&acme, READER, BY_FILE)?;
+    let acme = ApiHost::of(acme, "").await?;
+    acme.delivered("a").await?;
+    answer(&acme, "first", "file,row,result,reason\na-1.csv,1,accepted,\n").await?;
+    acme.ok("waybill answer add --job a --result refused --reason phoned");
+    acme.until("waybill job explain a --json", "\"contradicted\"").await?;
+    acme.run("waybill job retry a --dry-run").says(0, &["4 refused rows (40)", "waybill partner run acme"]);
+
+    let advised = acme.admin.get("/v1/jobs/a/explanation").at("/recommended/request/path");
+    let code = acme.admin.post(&advised, &json!({ "dry_run": true })).is(200, &[]).at("/plan_code");
+    answer(&acme, "row", "file,row,result,reason\na-2.csv,6,refused,closed\n").await?;
+    acme.admin.post(&advised, &json!({ "reason": "fixed", "confirm": code })).is(409, &["PlanChanged"]);
+
+    let shown = acme.ok("waybill job retry a --dry-run --json").json();
+    assert_eq!(shown["plan"]["sent"]["sums"][0]["amount"], "50");
+    acme.ok(&format!("waybill job retry a --reason fixed --confirm {}", shown["plan_code"]));
+    acme.delivered("b").await?;
+    assert_eq!([ids(&acme, "b-1"), ids(&acme, "b-2")].concat(), [6, 9, 10, 11, 12]);
+    acme.run("waybill job retry a --reason again").says(4, &["AlreadyDelivered"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn no_retry_is_advised_whose_file_would_fail_on_its_name() -> anyhow::Result<()> {
+    let acme = super::pieces::warehouse().await?;
+    read_answers(&acme, READER, &BY_FILE.replace("'row'", "'order,line'"))?;
+    let _host = acme.host().await?;
+    acme.delivered("mon").await?;
+    answer(&acme, "line", "file,order,line,result,reason\norder-2.csv,2,20,refused,sold out\n").await?;
+    acme.run("waybill job explain mon-p2").says(0, &["job give-up mon-p2"]).omits(&["job retry"]);
+    acme.run("waybill job retry mon --reason fixed").says(4, &["the same name"]);
+    let done = acme.ok("waybill job give-up mon --rows written-off --reason phoned --json").json();
+    assert_eq!(done["plan"]["written_off"]["sums"][0]["amount"], "20");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn giving_up_a_run_names_the_rows_that_a_retry_will_still_send() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    sql(&acme, "INSERT INTO source.payments VALUES (3), (4)");
+    acme.edit(
+        MANIFEST,
+        "[contract]",
+        "[[member]]\nquery = 'rows'\nname = '{key}.csv'\npieces = { rows = 2 }\n[contract]",
+    );
+    read_answers(&acme, READER, BY_FILE)?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    answer(&acme, "both", "file,row,result,reason\na-p1.csv,1,refused,\na-p2.csv,3,refused,\n").await?;
+    acme.ok("waybill job retry a-p1 --reason fixed");
+    for still_owed in [1, 0] {
+        let plan = &acme.ok("waybill job give-up a --rows written-off --reason cash --json").json()["plan"];
+        assert_eq!([&plan["written_off"]["count"], &plan["still_owed"]["count"]], [1, still_owed]);
+    }
+    acme.becomes(&acme.create("b"), "Rejected").await?;
+    assert_eq!(super::state(&acme, "b"), "nothing_to_send");
+    Ok(())
+}

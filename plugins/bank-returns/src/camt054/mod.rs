@@ -1,0 +1,141 @@
+//! The entries of a camt.054. A camt.052 or camt.053 has the same entries, and is read alike.
+//!
+//! | setting | meaning | default |
+//! | --- | --- | --- |
+//! | `payments` | what our files have: `credits` (transfers) or `debits` (direct debits) | `credits` |
+//! | `account` | the IBAN of our account | any account may be ours |
+//! | `row_id` | which id of a payment is the row's key: `end_to_end` (`EndToEndId`) or `instruction` (`InstrId`) | `end_to_end` |
+
+mod document;
+
+use answer_fields::text::{Piece, complete};
+use waybill_guest::answers::{
+    Amount, Answer, BankEntry, EntryKind, FileKind, Finding, Findings, OpenRecord, Settings, Statement, Verdict,
+};
+use waybill_guest::{Declaration, Failure};
+
+use self::document::{Field, Transaction, each_transaction};
+use crate::{Payments, is_same};
+
+/// The bank transaction codes for a return, an unpaid debit, a reversal and a cancellation.
+const RETURN_CODES: [&str; 6] = ["RRTN", "ARET", "UPDD", "AREV", "RPCR", "RCDD"];
+const ISSUED_TRANSFERS: [&str; 2] = ["ICDT", "IRCT"];
+const RECEIVED_TRANSFERS: [&str; 2] = ["RCDT", "RRCT"];
+const DIRECT_DEBITS: [&str; 2] = ["IDDT", "RDDT"];
+const CARDS_AND_CHEQUES: [&str; 4] = ["CCRD", "MCRD", "ICHQ", "RCHQ"];
+
+pub struct Camt054<'a> {
+    payments: Payments,
+    account: Option<&'a str>,
+    row_id: Field,
+    reports_message_id: bool,
+}
+
+impl<'a> Camt054<'a> {
+    pub fn declared() -> Vec<Declaration> {
+        vec![
+            Payments::declaration(),
+            Declaration::text("account"),
+            Declaration::choice("row_id", &["end_to_end", "instruction"]),
+        ]
+    }
+
+    pub fn new(settings: &'a Settings) -> Result<Self, Failure> {
+        Ok(Self {
+            payments: Payments::read(settings)?,
+            account: settings.setting("account"),
+            row_id: settings
+                .one_of("row_id", &[("end_to_end", Field::EndToEndId), ("instruction", Field::InstructionId)])?,
+            reports_message_id: true,
+        })
+    }
+
+    /// Recognises the settings with which the reader `xml` selects returns.
+    pub fn from_general_settings(settings: &Settings) -> Option<Self> {
+        let row_id = match settings.setting("row_fields")?.trim() {
+            "Refs/EndToEndId" => Field::EndToEndId,
+            "Refs/InstrId" => Field::InstructionId,
+            _ => return None,
+        };
+        // Any other condition may be this bank's own mark of a return, which only the settings know.
+        let is_known = |condition: &str| {
+            let condition = condition.replace(' ', "");
+            ["RtrInf", "SubFmlyCd=RRTN", "RvslInd=true"].iter().any(|known| condition.ends_with(known))
+        };
+        let selects_returns = settings.setting("refused_records")?.trim().ends_with("/Ntry/NtryDtls/TxDtls")
+            && settings.setting("only_if")?.split('|').all(is_known);
+        let reports_message_id = settings.setting("delivery_field").is_some();
+        selects_returns.then_some(Self { payments: Payments::Unstated, account: None, row_id, reports_message_id })
+    }
+
+    pub fn read(&self, answer: &Answer, findings: &mut Findings) -> Result<FileKind, Failure> {
+        each_transaction(answer, &mut |transaction| match self.kind_of(transaction) {
+            Some(kind) => self.report(transaction, kind, findings),
+            None => Ok(()),
+        })?;
+        Ok(FileKind::Answer)
+    }
+
+    /// It is `None` for an ordinary entry that cannot undo one of our payments.
+    fn kind_of(&self, transaction: &Transaction<'_>) -> Option<EntryKind> {
+        let is_family = |codes: &[&str]| transaction.is(Field::Family, codes);
+        let is_transfer = is_family(&ISSUED_TRANSFERS) || is_family(&RECEIVED_TRANSFERS);
+        let (sent, back, is_own_family, is_other_family) = if self.payments == Payments::Debits {
+            ("CRDT", "DBIT", is_family(&["IDDT"]), is_transfer || is_family(&["RDDT"]))
+        } else {
+            let is_debit = is_family(&DIRECT_DEBITS) || (!is_transfer && transaction.word(Field::Mandate).is_some());
+            ("DBIT", "CRDT", is_family(&ISSUED_TRANSFERS), is_debit)
+        };
+        let is_other_family = is_other_family || is_family(&CARDS_AND_CHEQUES);
+        let [is_as_sent, comes_back] = [sent, back].map(|code| transaction.is(Field::Direction, &[code]));
+        let is_marked = transaction.has_return_information()
+            || transaction.is(Field::Reversal, &["true", "1"])
+            || transaction.is(Field::SubFamily, &RETURN_CODES);
+        let is_elsewhere = is_same(self.account, transaction.account) == Some(false);
+        if !is_marked {
+            let kind =
+                if is_family(&RECEIVED_TRANSFERS) || is_elsewhere { EntryKind::Other } else { EntryKind::Possible };
+            return (!is_other_family && (comes_back || !is_as_sent)).then_some(kind);
+        }
+        Some(if is_other_family || (is_as_sent && !comes_back && !is_own_family) {
+            if self.payments == Payments::Unstated { EntryKind::Doubtful } else { EntryKind::Other }
+        } else if is_elsewhere {
+            EntryKind::Possible
+        } else if comes_back && !is_as_sent && !transaction.is(Field::Status, &["PDNG", "FUTR", "INFO"]) {
+            EntryKind::Returned
+        } else {
+            EntryKind::Doubtful
+        })
+    }
+
+    fn report(&self, transaction: &Transaction<'_>, kind: EntryKind, findings: &mut Findings) -> Result<(), Failure> {
+        let Some(id) = transaction.word(self.row_id).filter(|id| !id.word.is("NOTPROVIDED")) else {
+            if matches!(kind, EntryKind::Possible | EntryKind::Other) {
+                return Ok(());
+            }
+            let shown =
+                [Field::Amount, Field::Currency, Field::SubFamily, Field::ReasonCode, Field::Reason, Field::Remark];
+            let words = shown.into_iter().flat_map(|field| transaction.pieces(field)).map(|piece| &piece.word);
+            return findings.report_unclear(transaction.name.span().at, words);
+        };
+        // Under the general settings, golden files have the element's name in place of a missing reason.
+        let sub_family = transaction.word(Field::SubFamily).filter(|_| self.payments != Payments::Unstated);
+        let code = transaction.word(Field::ReasonCode).or(sub_family).map_or(transaction.name, |piece| &piece.word);
+        let message = transaction.word(Field::MessageId).filter(|_| self.reports_message_id);
+        let finding = Finding { delivery: message.map(|id| id.word.trim().span()), ..Finding::row([&id.word], code) };
+        let reasons: Vec<Piece> = transaction.pieces(Field::Reason).cloned().collect();
+        let amount = |value, currency| {
+            let span = |field| transaction.word(field).map(|piece| piece.word.trim().span());
+            Some(Amount { value: span(value)?, implied_decimals: 0, currency: span(currency) })
+        };
+        findings.report_record(OpenRecord::Entry(BankEntry {
+            statement: Statement { verdict: Some(Verdict::Refused), ..complete(finding, &[id], &reasons)?.into() },
+            kind,
+            key: None,
+            names_us: is_same(self.account, transaction.account) == Some(true),
+            amount: amount(Field::Amount, Field::Currency),
+            original_amount: amount(Field::InstructedAmount, Field::InstructedCurrency)
+                .or_else(|| amount(Field::TransactionAmount, Field::TransactionCurrency)),
+        }))
+    }
+}

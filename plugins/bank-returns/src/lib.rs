@@ -1,0 +1,38 @@
+//! Reads the files in which banks report returned payments.
+//!
+//! An account has other people's entries too. A reader says only what the bank's codes make of each entry, and the host
+//! compares that with the payments that were sent.
+//!
+//! Bundles from Waybill 0.4.0 describe these formats to the readers `xml` and `fixed-width`, whose settings know no direction
+//! and no amount. Those readers recognise such settings, and hand the file to this crate.
+
+pub mod camt054;
+pub mod nacha;
+
+use waybill_guest::answers::{Settings, Word};
+use waybill_guest::{Declaration, Failure};
+
+/// What our files tell the bank to do.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Payments {
+    Credits,
+    Debits,
+    /// The general readers have no such setting. Returned credits count, and a person decides on returned debits.
+    Unstated,
+}
+
+impl Payments {
+    fn declaration() -> Declaration {
+        Declaration::choice("payments", &["credits", "debits"])
+    }
+
+    fn read(settings: &Settings) -> Result<Self, Failure> {
+        settings.one_of("payments", &[("credits", Self::Credits), ("debits", Self::Debits)])
+    }
+}
+
+/// Whether the settings and the file name the same account or company, if both name one.
+fn is_same(ours: Option<&str>, theirs: Option<&Word>) -> Option<bool> {
+    let compact = |text: &str| Some(text.replace(' ', "").to_uppercase()).filter(|text| !text.is_empty());
+    Some(compact(ours?)? == compact(&theirs?.text())?)
+}
