@@ -43,11 +43,18 @@ async function fill(within, fields) {
     await within.getByRole('textbox', { name: new RegExp(`^${name}`) }).fill(value);
 }
 
+/** Submits the open dialog once it shows its plan, whose arrival moves the button. */
+async function submit(page) {
+  const dialog = page.getByRole('dialog');
+  await dialog.locator('.plan:empty').waitFor({ state: 'detached' });
+  await dialog.locator('.primary').click();
+}
+
 /** Confirms the open dialog, and returns its answer. */
 async function confirm(page, fields, expected) {
   const dialog = page.getByRole('dialog');
   await fill(dialog, fields);
-  await dialog.locator('.primary').click();
+  await submit(page);
   await dialog.locator('form:not([data-busy])').waitFor();
   const answer = await dialog.locator('.answer').innerText();
   assert.match(answer, expected);
@@ -265,7 +272,7 @@ export async function decisions(page) {
   await confirm(page, { Reason: 'It is a test' }, /^Done/);
   await finding.waitFor({ state: 'detached' });
   await press(rows.first(), 'Retry…');
-  await page.getByRole('dialog').locator('.primary').click();
+  await submit(page);
   await follow(page, 'Open the new job');
   await becomes(page, 'Delivered');
   await press(page, 'Copy the receipt');
@@ -282,7 +289,7 @@ export async function decisions(page) {
   await open(page, 'late');
   await press(page, 'Create a new job');
   await fill(page.getByRole('dialog'), { 'Delivery key': 'late-again' });
-  await page.getByRole('dialog').locator('.primary').click();
+  await submit(page);
   await sees(page, 'to /late-again.csv');
   await search(page, 'late');
   await page.getByRole('checkbox', { name: 'Select all' }).check();
@@ -394,7 +401,7 @@ export async function partners(page) {
   await act(page, 'Resume', { Reason: 'It is over' });
   await press(page, 'Run now…');
   await sees(page.getByRole('dialog'), 'all rows that the query returns now');
-  await page.getByRole('dialog').locator('.primary').click();
+  await submit(page);
   await becomes(page, 'Delivered');
   for (const [key, button] of [
     ['built', 'Build and send'],
