@@ -169,6 +169,8 @@ CREATE TABLE answer_folders (
     expires_at timestamp with time zone,
     -- When to fetch the files that the last round has left for later.
     due_at timestamp with time zone,
+    -- quotes.is_overdue is set for all periods that ended before this time.
+    overdue_noted_until timestamp with time zone,
     CONSTRAINT ck_answer_folders_problem CHECK (((problem IS NULL) = (problem_since IS NULL)))
 );
 ALTER TABLE answer_folders ADD CONSTRAINT answer_folders_pkey PRIMARY KEY (destination_id);
@@ -1099,7 +1101,9 @@ CREATE TABLE findings (
     -- What to do about it.
     advice text NOT NULL,
     -- The incident that tells of it.
-    incident_id bigint NOT NULL
+    incident_id bigint NOT NULL,
+    -- The destinations that it concerns. It is empty for a finding about the installation.
+    destinations uuid[] DEFAULT '{}'::uuid[] NOT NULL
 );
 ALTER TABLE findings ADD CONSTRAINT findings_pkey PRIMARY KEY (check_name, subject);
 ALTER TABLE findings ADD CONSTRAINT findings_incident_id_fkey FOREIGN KEY (incident_id) REFERENCES incidents(id);
@@ -1719,9 +1723,12 @@ CREATE TABLE quotes (
     destination_id uuid NOT NULL,
     -- When the job passed cutoff 2.
     authorized_at timestamp with time zone NOT NULL,
+    -- For the kind key: the job still lacked an answer after a period had ended. One may have come since.
+    is_overdue boolean,
     CONSTRAINT ck_quotes_kind CHECK ((kind = ANY (ARRAY['key'::text, 'name'::text, 'stem'::text, 'serial'::text, 'reference'::text])))
 );
 ALTER TABLE quotes ADD CONSTRAINT quotes_pkey PRIMARY KEY (job_id, kind, quote);
+CREATE INDEX ix_quotes_overdue ON quotes USING btree (destination_id, authorized_at) WHERE is_overdue;
 CREATE INDEX ix_quotes_recent ON quotes USING btree (destination_id, authorized_at) WHERE (kind = 'key'::text);
 CREATE INDEX ix_quotes_word ON quotes USING btree (destination_id, quote, authorized_at);
 ALTER TABLE quotes ADD CONSTRAINT quotes_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
@@ -1857,7 +1864,9 @@ CREATE TABLE row_balances (
     -- What it found. It has no key of a row.
     sentence text,
     -- It could not read the source to the end.
-    has_failed boolean DEFAULT false NOT NULL
+    has_failed boolean DEFAULT false NOT NULL,
+    -- Why the last balance did not run all queries to their end.
+    why_incomplete text
 );
 ALTER TABLE row_balances ADD CONSTRAINT row_balances_pkey PRIMARY KEY (destination_id);
 ALTER TABLE row_balances ADD CONSTRAINT row_balances_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);

@@ -53,6 +53,7 @@ BEGIN
         ON CONFLICT DO NOTHING;
     END LOOP;
     DELETE FROM answer_readers WHERE destination_id = NEW.id AND key <> ALL (new_keys);
+    UPDATE answer_folders SET overdue_noted_until = NULL WHERE destination_id = NEW.id AND overdue_noted_until IS NOT NULL;
     -- A longer period takes back the silence that has counted too early.
     UPDATE answer_readers SET silent_for = silent_for * tstzmultirange(tstzrange(NULL, clock_timestamp() - make_interval(secs => (one ->> 'period_seconds')::float8)))
     FROM answer_readers_in(NEW.rules) AS one WHERE destination_id = NEW.id AND key = reader_key(one);

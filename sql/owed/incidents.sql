@@ -56,8 +56,8 @@ CREATE FUNCTION record_findings(all_found jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     present findings[] := ARRAY(
-        SELECT DISTINCT ON ("check", subject) ("check", subject, finding, advice, NULL)::findings
-        FROM jsonb_to_recordset(all_found) AS one ("check" text, subject text, finding text, advice text));
+        SELECT DISTINCT ON ("check", subject) ("check", subject, finding, advice, NULL, destinations)::findings
+        FROM jsonb_to_recordset(all_found) AS one ("check" text, subject text, finding text, advice text, destinations uuid[]));
     shrunk bigint[];
     added record;
     joined bigint;
@@ -68,8 +68,9 @@ BEGIN
         WHERE (check_name, subject) IN (SELECT check_name, subject FROM findings EXCEPT SELECT check_name, subject FROM unnest(present))
         RETURNING incident_id)
     SELECT array_agg(DISTINCT incident_id) INTO shrunk FROM gone;
-    UPDATE findings AS known SET finding = changed.finding
-    FROM (SELECT check_name, subject, finding FROM unnest(present) EXCEPT SELECT check_name, subject, finding FROM findings) AS changed
+    UPDATE findings AS known SET finding = changed.finding, destinations = changed.destinations
+    FROM (SELECT check_name, subject, finding, destinations FROM unnest(present)
+          EXCEPT SELECT check_name, subject, finding, destinations FROM findings) AS changed
     WHERE (known.check_name, known.subject) = (changed.check_name, changed.subject);
     FOR added IN
         SELECT check_name, jsonb_agg(subject) AS subjects
@@ -83,7 +84,7 @@ BEGIN
             INSERT INTO incidents (cause, why) SELECT check_name, advice FROM unnest(present) WHERE check_name = added.check_name LIMIT 1
             RETURNING id INTO joined;
         END IF;
-        INSERT INTO findings SELECT check_name, subject, finding, advice, joined FROM unnest(present) WHERE check_name = added.check_name
+        INSERT INTO findings SELECT check_name, subject, finding, advice, joined, destinations FROM unnest(present) WHERE check_name = added.check_name
         ON CONFLICT DO NOTHING;
         -- "Ends tomorrow" that turns into "has ended" is no reason for an all-clear.
         UPDATE incidents SET successor_id = joined, announced = jsonb_set(announced, '{subjects}', (announced -> 'subjects') || added.subjects)

@@ -202,6 +202,7 @@ BEGIN
     plan := jsonb_build_object('known_until', backup, 'hosts', ARRAY(SELECT one FROM journals_since(backup) AS one ORDER BY place, state),
                                'unjournaled', ARRAY(SELECT unjournaled_publishes() ORDER BY 1));
     obstacles := return_deliveries();
+    PERFORM return_unfinished_releases();
     plan := plan || return_requests(person);
     WITH listed AS (SELECT * FROM jsonb_to_recordset(listings) AS file (destination uuid, name text, modified float8)),
     journaled AS (SELECT * FROM journaled_deliveries() WITH ORDINALITY),

@@ -43,3 +43,29 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION return_write_off IS 'Records the rows of a lost write-off as skipped, or undoes that as a person did, unless its ledger no longer exists.';
 REVOKE ALL ON FUNCTION return_write_off FROM PUBLIC;
+
+CREATE FUNCTION return_unfinished_releases() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    rest record;
+BEGIN
+    FOR rest IN
+        WITH released AS (
+            SELECT one.key, holder.record_id, entry.actor, reason.given, is_withheld,
+                   bool_and(is_withheld) OVER (PARTITION BY entry.target, reason.given) AS can_be_repeated
+            FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS entry,
+                 jsonb_extract_path_text(entry.detail, 'reason') AS reason (given),
+                 journaled_rows(content -> 'write_off') AS one, holder_of_row(one.key) AS holder,
+                 coalesce(holder.began_at < entry.recorded_at, false) AS is_withheld
+            WHERE part = 'request' AND entry.action = 'resend_rows' AND entry.recorded_at > last_acceptance())
+        SELECT record_id, actor, given, array_agg(DISTINCT key) AS keys FROM released
+        WHERE is_withheld AND NOT can_be_repeated AND withholds_rows(record_id) GROUP BY record_id, actor, given
+    LOOP
+        PERFORM release_rows(rest.record_id, rest.keys, rest.actor, rest.given);
+        -- The partner may have accepted these rows since, so they are not sent without a person.
+        UPDATE row_debts SET why = 'unsure' WHERE key = ANY (rest.keys);
+        PERFORM raise_debts(rest.record_id);
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION return_unfinished_releases IS
+    'Makes the remaining rows of a partly sent release owed again. Repeating the request would send the others twice.';
+REVOKE ALL ON FUNCTION return_unfinished_releases FROM PUBLIC;

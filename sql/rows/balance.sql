@@ -202,16 +202,17 @@ COMMENT ON FUNCTION claim_balance IS 'Chooses one of these destinations whose da
 REVOKE ALL ON FUNCTION claim_balance FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION claim_balance TO waybill_worker;
 
-CREATE FUNCTION record_balance(destination uuid, queries text, said text, failed boolean, batches bigint[]) RETURNS void
+CREATE FUNCTION record_balance(destination uuid, queries text, said text, failed boolean, batches bigint[], not_run text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     -- Whatever the record had forgotten within this reach is an unsure debt now.
     UPDATE row_records AS known SET checked_since = reached.horizon
     FROM (SELECT record_id, max(horizon) AS horizon FROM row_batches WHERE id = ANY (batches) AND built_at IS NOT NULL GROUP BY record_id) AS reached
     WHERE known.id = reached.record_id AND reached.horizon < checked_since AND NOT failed;
-    INSERT INTO row_balances AS last VALUES (destination, clock_timestamp() + interval '1 day', queries, clock_timestamp(), said, failed)
+    INSERT INTO row_balances AS last VALUES (destination, clock_timestamp() + interval '1 day', queries, clock_timestamp(), said, failed, not_run)
     ON CONFLICT (destination_id) DO UPDATE
-    SET due_at = CASE WHEN failed THEN last.due_at ELSE excluded.due_at END, ended_at = excluded.ended_at, sentence = said, has_failed = failed;
+    SET due_at = CASE WHEN failed THEN last.due_at ELSE excluded.due_at END, ended_at = excluded.ended_at, sentence = said, has_failed = failed,
+        why_incomplete = not_run;
 END $$;
 COMMENT ON FUNCTION record_balance IS 'Keeps the result of a destination''s balance.';
 REVOKE ALL ON FUNCTION record_balance FROM PUBLIC;

@@ -117,27 +117,18 @@ BEGIN
         SELECT FROM row_batches AS origin WHERE record_id = known.id AND has_debts AND job_id IS NULL
           AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person LIMIT 1))
     UNION ALL
-    -- Rows that wait for the next file need a person if no such file comes.
-    SELECT CASE WHEN is_stale THEN 'rows_without_job' ELSE 'rows_to_follow' END, waiting.id, format('owed rows of the query "%s"', query), NULL, is_stale
-    FROM (SELECT keyed.id, query, bool_or(NOT EXISTS (
-                     SELECT FROM row_batches AS later
-                     WHERE record_id = known.id AND coalesce(built_at, 'infinity') BETWEEN statement_timestamp() - CASE
-                               WHEN rules @? '$.schedules[0]' THEN interval '35 days' ELSE interval '7 days' END AND statement_timestamp()
-                       AND (later.id = batch.id OR later.kind = 'release' OR (later.kind = 'file' AND scope_digest = batch.scope_digest)))
-                     AND batch.began_at < statement_timestamp() - interval '7 days') AS is_stale
-          FROM keyed JOIN row_records AS known ON destination_id = keyed.id AND retired_at IS NULL
-          JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
-          WHERE enabled AND (SELECT true FROM rows_owed_by(batch) WHERE NOT needs_person AND NOT is_carried LIMIT 1) GROUP BY keyed.id, query) AS waiting
-    UNION ALL
-    SELECT 'balance_failed', id, 'the balance', sentence, true FROM keyed JOIN row_balances ON destination_id = id
-    WHERE enabled AND has_failed AND rules -> 'rows' ? 'balance_seconds'
+    SELECT DISTINCT 'rows_to_follow', keyed.id, format('owed rows of the query "%s"', query), NULL::text, false
+    FROM keyed JOIN row_records AS known ON destination_id = keyed.id AND retired_at IS NULL
+    JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
+    WHERE enabled AND (SELECT true FROM rows_owed_by(batch) WHERE NOT needs_person AND NOT is_carried LIMIT 1)
     UNION ALL
     SELECT 'no_balance', id, 'its rows are not balanced', NULL, false FROM keyed WHERE enabled AND NOT rules -> 'rows' ? 'balance_seconds'
     UNION ALL
     SELECT CASE WHEN is_certain THEN 'query_fails' ELSE 'query_unchecked' END, id, 'its next file', fault, is_certain
     FROM query_faults() JOIN destinations ON id = destination_id WHERE enabled
     UNION ALL
-    SELECT notes.kind, id, 'its last build', note, notes.kind <> 'source_in_doubt' FROM source_notes AS notes JOIN destinations ON id = destination_id WHERE enabled;
+    SELECT notes.kind, id, 'its last build', note, notes.kind <> 'source_in_doubt'
+    FROM source_notes AS notes JOIN destinations ON id = destination_id WHERE NOT is_retired(id);
 END $$;
 COMMENT ON FUNCTION row_findings IS 'What the doctor says about rows and sources, apart from the problems of single files.';
 REVOKE ALL ON FUNCTION row_findings FROM PUBLIC;

@@ -170,7 +170,10 @@ BEGIN
     END IF;
     is_in_debt := EXISTS (SELECT FROM row_batches WHERE record_id = own.record_id AND has_debts);
     takes_all_new := own.repeats IS NULL AND own.max_rows IS NULL
-                     AND NOT (is_in_debt AND EXISTS (SELECT FROM debts_in(own.record_id) WHERE needs_person AND why IN ('held', 'late', 'unsure')));
+                     AND NOT (is_in_debt AND EXISTS (
+                         SELECT FROM row_batches AS origin WHERE record_id = own.record_id AND has_debts
+                           AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person
+                                                             AND why IN ('held', 'late', 'unsure') LIMIT 1)));
     PERFORM compare_with_earlier_files(own, keys) WHERE own.counts_debts AND own.repeats IS NULL;
     -- Many rows that all seem new are first tried as a whole, which takes a third less time.
     IF takes_all_new AND cardinality(keys) >= 1024 AND NOT EXISTS (SELECT FROM sample_of_rows(keys)) THEN

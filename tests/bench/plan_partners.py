@@ -161,5 +161,6 @@ class Partner:
         """Asks what a person would ask about a job, and about these rows."""
         waybill("job", "explain", key)
         waybill("row", "owed", self.name)
+        waybill("status", "--destination", self.name, ends=(0, 4))
         if keys:
             waybill("row", "find", "--destination", self.name, "--keys", key_file(keys[:10_000]))

@@ -15,6 +15,8 @@ use crate::{command_line, server_check, words};
 pub const DISABLED: &str = "disabled";
 /// The status of a disabled destination that is no longer used.
 pub const RETIRED: &str = "retired";
+/// The status of a destination whose jobs wait for a person.
+pub const NEEDS_ATTENTION: &str = "needs attention";
 /// The status of a destination whose jobs can start, although its query cannot run at present.
 const QUERY_FAILS: &str = "query fails";
 /// The released code for an unreachable destination. [`status_word`] translates it for people.
@@ -227,21 +229,27 @@ pub(crate) fn status(state: &DestinationState) -> (&'static str, Option<String>)
     match (state.enabled, &state.attention, &state.pause) {
         (false, ..) => (DISABLED, None),
         (true, Some(attention), _) => {
-            ("needs attention", Some(format!("since {}: {}", words::at(attention.since), attention.why)))
+            (NEEDS_ATTENTION, Some(format!("since {}: {}", words::at(attention.since), attention.why)))
         }
         (true, None, Some(pause)) => (UNREACHABLE, Some(words::why_unreachable(pause))),
         (true, None, None) => ("ready", None),
     }
 }
 
-/// Like [`status`], except that a destination whose query cannot run is not called ready.
+/// Like [`status`], except that a destination is not called ready while its ledger waits or its query cannot run.
 pub(crate) async fn checked_status(
     pool: &Pool,
     state: &DestinationState,
 ) -> Result<(&'static str, Option<String>), StoreError> {
     let own = status(state);
-    let fault = if own.0 == "ready" { store::query_checks::fault(pool, state.id).await? } else { None };
-    Ok(fault.map_or(own, |why| (QUERY_FAILS, Some(why))))
+    if own.0 != "ready" {
+        return Ok(own);
+    }
+    if store::rows::records::wait_of(pool, state.id).await?.is_some() {
+        let why = "its jobs wait until it is known which rows the partner already has";
+        return Ok((NEEDS_ATTENTION, Some(why.to_owned())));
+    }
+    Ok(store::query_checks::fault(pool, state.id).await?.map_or(own, |why| (QUERY_FAILS, Some(why))))
 }
 
 /// Who disabled a destination last, when and why.

@@ -1,7 +1,7 @@
 //! What is wrong with an installation, what that means, and what to do. The metrics count the same findings.
 
 pub mod acknowledge;
-mod concerns;
+pub(crate) mod concerns;
 mod diagnosis;
 mod rows;
 mod schedules;
@@ -19,10 +19,10 @@ use waybill_store::owed::problems::{self, Problems};
 use waybill_store::rows::owed::{self, RowNote};
 
 pub use self::diagnosis::{AcknowledgedFinding, Diagnosis};
-use self::diagnosis::{note, problem};
+use self::diagnosis::{note, problem, problem_at};
 use self::schedules::SchedulesAndVersions;
 use crate::error::OperationError;
-use crate::owed::attention;
+use crate::owed::{attention, conditions};
 use crate::waiting;
 use crate::words::counted;
 
@@ -62,8 +62,12 @@ impl Examination {
             long_waits: long_waits(pool, &health).await?,
             health,
             hosts,
-            concerns: [attention::as_concerns(&problems.listed), health::concerns(pool, None, None, None).await?]
-                .concat(),
+            concerns: [
+                attention::as_concerns(&problems.listed),
+                health::concerns(pool, None, None, None).await?,
+                conditions::concerns(pool, None, None, &[]).await?,
+            ]
+            .concat(),
             problems,
             acknowledgments: findings::acknowledgments(pool).await?,
             row_notes: owed::notes(pool).await?,
@@ -133,23 +137,23 @@ impl Examination {
     }
 
     fn of_jobs(&self) -> Vec<Diagnosis> {
-        let each = |find: &dyn Fn(&DestinationHealth) -> Option<String>| -> Vec<String> {
+        let each = |find: &dyn Fn(&DestinationHealth) -> Option<String>| -> Vec<(Uuid, String)> {
             self.health
                 .destinations
                 .iter()
-                .filter_map(|one| Some(format!("{} of {}: {}", one.name, one.tenant, find(one)?)))
+                .filter_map(|one| Some((one.id, format!("{} of {}: {}", one.name, one.tenant, find(one)?))))
                 .collect()
         };
         let is_served = |one: &DestinationHealth| {
             self.hosts.iter().any(|host| host.runs(HostRole::Worker) && host.serves.contains(&one.id))
         };
         vec![
-            problem(
+            problem_at(
                 "unknown_outcomes",
                 each(&|one| some(one.unknown, "waiting")),
                 "The partner may or may not have these files. See `waybill job list --status unknown`, then `waybill job explain`.",
             ),
-            problem(
+            problem_at(
                 "needs_attention",
                 each(&|one| {
                     let why = one.attention_why.as_ref().filter(|_| one.enabled)?;
@@ -161,12 +165,12 @@ impl Examination {
                 }),
                 "Its jobs wait for a person. Fix the cause, then run `waybill partner resume`.",
             ),
-            problem(
+            problem_at(
                 "unserved",
                 each(&|one| some(one.queued, "queued").filter(|_| one.enabled && !is_served(one))),
                 "No running worker has its bundle. See `waybill partner list` and `waybill host list`.",
             ),
-            problem(
+            problem_at(
                 "oldest_queued",
                 each(&|one| {
                     (one.enabled
@@ -180,7 +184,7 @@ impl Examination {
                 }),
                 "A job has been due for over an hour. `waybill job explain` says what it waits for.",
             ),
-            problem(
+            problem_at(
                 "swept_often",
                 each(&|one| some(one.swept_often, "queued")),
                 "These jobs were woken three times, and no worker got the wake-up. Check the broker and the dead letters.",
@@ -194,9 +198,9 @@ impl Examination {
             let left = counted(one.remaining.unsigned_abs(), "number");
             format!("{} of {}: {left} left{period}, up to {}", one.destination_name, one.tenant, one.limit)
         };
-        vec![problem(
+        vec![problem_at(
             "serial_runs_out",
-            self.short_counters.iter().map(finding),
+            self.short_counters.iter().map(|one| (one.destination, finding(one))),
             "A job without a number fails, and holds up later ones. Agree with the partner on more digits in `{serial:N}` or a higher `last`, or on a counter that starts again, as in `serial = { first = 1, last = 999 }` or `{ first = 1, reset = \"daily\" }`. Then replace a job that has failed.",
         )]
     }
@@ -313,11 +317,7 @@ impl Examination {
                 }),
                 "Files are built in the data directory, and their jobs wait while it is full. Make room.",
             ),
-            problem(
-                "bundles",
-                self.hosts.iter().flat_map(|host| host.report.refused_bundles.clone()),
-                "A host that has an earlier version goes on delivering with that one. Correct the bundle.",
-            ),
+            self.of_bundles(),
             problem(
                 "logins",
                 self.each_host(|host| {
@@ -359,6 +359,18 @@ impl Examination {
                 "The host cannot tell when these end.",
             ),
         ]
+    }
+
+    fn of_bundles(&self) -> Diagnosis {
+        let mut diagnosis = problem(
+            "bundles",
+            self.hosts.iter().flat_map(|host| host.report.refused_bundles.clone()),
+            "A host that has an earlier version goes on delivering with that one. Correct the bundle.",
+        );
+        for (why, unchanged) in self.hosts.iter().flat_map(|host| &host.report.refused_destinations) {
+            diagnosis.destinations.entry(why.clone()).or_default().extend(unchanged);
+        }
+        diagnosis
     }
 
     fn each_host(&self, find: impl Fn(&Host) -> Option<String>) -> Vec<String> {

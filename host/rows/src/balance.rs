@@ -63,6 +63,9 @@ pub struct BalancedQuery {
     /// `None` if the query was not run.
     #[serde(skip)]
     pub batch: Option<i64>,
+    /// Why it has not read all the rows that it should have.
+    #[serde(skip)]
+    pub why_incomplete: Option<String>,
 }
 
 pub struct Balance<'a> {
@@ -82,6 +85,7 @@ impl Balance<'_> {
         let unchecked = |why: &str| BalancedQuery {
             query: query.clone(),
             not_checked: vec![why.to_owned()],
+            why_incomplete: Some(why.to_owned()),
             ..BalancedQuery::default()
         };
         let [start, _] = PERIOD;
@@ -104,7 +108,8 @@ impl Balance<'_> {
             balanced.push(self.with_scope(used, own).await?);
         }
         if balanced.is_empty() {
-            balanced.push(unchecked("No delivered job has a value for each of its parameters."));
+            let nothing_yet = unchecked("No delivered job has a value for each of its parameters.");
+            balanced.push(BalancedQuery { why_incomplete: None, ..nothing_yet });
         }
         Ok(balanced)
     }
@@ -171,6 +176,7 @@ impl Balance<'_> {
         balanced.not_checked = counter.origin.get().and_then(|(origin, _)| lag_in_words(origin)).into_iter().collect();
         if matches!(counter.origin.get(), Some((_, Opening::Behind))) {
             balanced.batch = None;
+            balanced.why_incomplete = Some("It reads a replica that is too far behind.".to_owned());
             return Ok(());
         }
         let mut rows = opened?;
@@ -178,7 +184,9 @@ impl Balance<'_> {
         balanced.tallies = balance::add_up(self.pool, &counter.tallies.lock().await).await?;
         balanced.changed_amounts = std::mem::take(&mut *counter.changed.lock().await);
         if filter.progress(name).is_cut_short() {
-            balanced.not_checked.push("Its LIMIT cut the result short. Use max_rows in its place.".to_owned());
+            let why = "Its LIMIT cut the result short. Use max_rows in its place.";
+            balanced.not_checked.push(why.to_owned());
+            balanced.why_incomplete = Some(why.to_owned());
         }
         Ok(())
     }

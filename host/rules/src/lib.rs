@@ -23,6 +23,7 @@ mod run_times;
 pub mod schedule;
 pub mod schedule_warnings;
 pub mod shown;
+pub mod status;
 pub mod text;
 pub mod verbs;
 pub mod zone;

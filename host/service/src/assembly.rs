@@ -289,7 +289,7 @@ impl Assembly<'_> {
     pub async fn heartbeat(
         &mut self,
         roles: Vec<HostRole>,
-        refusals: Option<watch::Receiver<Vec<String>>>,
+        refusals: Option<watch::Receiver<waybill_store::hosts::Refusals>>,
         listens_at: Option<String>,
     ) -> anyhow::Result<()> {
         let (config, drains) = (self.config, roles.contains(&HostRole::Upkeep));

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_broker::Nats;
 use waybill_plugin::Registry;
-use waybill_store::hosts::{self, HEARTBEAT, HostReport, HostRole};
+use waybill_store::hosts::{self, HEARTBEAT, HostReport, HostRole, Refusals};
 use waybill_store::{Pool, SchemaError, StoreError};
 
 use crate::expiries::Expiries;
@@ -25,7 +25,7 @@ pub(crate) struct Heartbeat {
     pub roles: Vec<HostRole>,
     pub registry: Registry,
     /// Why bundles are refused. A host that only serves the API loads no bundles.
-    pub refusals: Option<watch::Receiver<Vec<String>>>,
+    pub refusals: Option<watch::Receiver<Refusals>>,
     pub nats: Option<Nats>,
     pub data: PathBuf,
     /// The fields of the report that never change.
@@ -39,7 +39,7 @@ pub(crate) struct Heartbeat {
 
 pub(crate) struct Beat {
     at: Instant,
-    refused: Vec<String>,
+    refused: Refusals,
     serves: Vec<Uuid>,
     broker_unreachable: bool,
     reload: LastReload,
@@ -81,7 +81,8 @@ impl Heartbeat {
         let theirs = waybill_store::clock(&self.pool).await?;
         let retired = waybill_store::retirements::retired(&self.pool).await?;
         let report = HostReport {
-            refused_bundles: refused.clone(),
+            refused_bundles: refused.keys().cloned().collect(),
+            refused_destinations: refused.clone(),
             clock_ahead_seconds: (waybill_telemetry::wall_clock() - theirs).as_seconds_f64(),
             free_mib: rustix::fs::statvfs(&self.data)
                 .ok()

@@ -1,5 +1,6 @@
 //! The processes of an installation, by their signs of life.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -58,6 +59,9 @@ impl Host {
     }
 }
 
+/// Each reason for which a bundle or a part of one is refused, with the destinations that keep their earlier settings.
+pub type Refusals = BTreeMap<String, Vec<Uuid>>;
+
 /// What only the host can know.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -78,6 +82,8 @@ pub struct HostReport {
     pub signs_finished_files: Vec<String>,
     /// A sentence for each.
     pub refused_bundles: Vec<String>,
+    /// For each of those sentences, the destinations that keep their earlier settings.
+    pub refused_destinations: Refusals,
     /// Where browsers reach its console; null if it has none.
     pub console_url: Option<String>,
     /// Its last reload was refused, so it runs with earlier settings.

@@ -101,6 +101,7 @@ pub async fn counter(
 
 /// A counter that has few numbers left.
 pub struct ShortCounter {
+    pub destination: Uuid,
     pub destination_name: String,
     pub tenant: Uuid,
     pub counting: Json<Counting>,
@@ -113,7 +114,7 @@ pub async fn short_counters(pool: &Pool) -> Result<Vec<ShortCounter>, StoreError
     let query = sqlx::query_as!(
         ShortCounter,
         r#"-- store::short_counters
-           SELECT name AS destination_name, tenant_id AS tenant, coalesce(rules -> 'counting', '{}') AS "counting!: Json<Counting>",
+           SELECT id AS destination, name AS destination_name, tenant_id AS tenant, coalesce(rules -> 'counting', '{}') AS "counting!: Json<Counting>",
                   most AS "limit!", remaining AS "remaining!"
            FROM counters_running_out JOIN destinations ON id = destination_id"#
     );

@@ -48,6 +48,7 @@ pub async fn bound_queries(pool: &Pool, job: Uuid) -> Result<Option<BoundQueries
 pub struct OutdatedJob {
     pub job: Uuid,
     pub chain: Option<Uuid>,
+    pub destination: Uuid,
     pub destination_name: String,
 }
 
@@ -56,7 +57,7 @@ pub async fn outdated(pool: &Pool, tenant: Option<Uuid>) -> Result<Vec<OutdatedJ
     let query = sqlx::query_as!(
         OutdatedJob,
         "-- store::outdated_jobs
-         SELECT job.id AS job, bound.chain, destination.name AS destination_name
+         SELECT job.id AS job, bound.chain, destination.id AS destination, destination.name AS destination_name
          FROM export_jobs AS job
          JOIN scheduled_jobs AS bound ON bound.job_id = job.id AND bound.destination_id = job.destination_id
          JOIN destinations AS destination ON destination.id = job.destination_id

@@ -52,7 +52,7 @@ impl World {
             match (concern.job, concern.kind.as_str()) {
                 (Some(job), _) => Box::pin(self.follow_explanation(job)).await?,
                 (None, "rows_missed") => self.decide_missed_rows().await?,
-                (None, "rows_without_job" | "rows_held" | "rows_question") => {}
+                (None, "rows_without_job" | "rows_backlog" | "rows_held" | "rows_question") => {}
                 (None, other) => bail!("the operator has no advice about {other}"),
             }
         }

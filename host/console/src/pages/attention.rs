@@ -4,7 +4,7 @@ use futures::future::try_join_all;
 use maud::{Markup, html};
 use serde_json::json;
 use uuid::Uuid;
-use waybill_api::requests::installation::AcknowledgeFindings;
+use waybill_api::requests::installation::{AcknowledgeFindings, ListHosts};
 use waybill_api::requests::job_reads::{ExplainJob, ShowJob, TaggedJob};
 use waybill_api::verbs::Resume;
 use waybill_operations::owed::attention::Attention;
@@ -25,7 +25,8 @@ const SHOWN_AT_FIRST: usize = 10;
 pub(super) fn of_destination(mut needs: Attention, destination: Uuid) -> Attention {
     needs.problems.retain(|problem| problem.destination == destination);
     needs.concerns.retain(|concern| concern.destination == destination);
-    Attention { problem_count: 0, findings: Vec::new(), ..needs }
+    needs.findings.retain(|finding| finding.destinations.contains(&destination));
+    Attention { problem_count: 0, ..needs }
 }
 
 pub(super) fn items<'a>(visit: &Visit<'_>, needs: &'a Attention) -> Vec<Item<'a>> {
@@ -123,7 +124,7 @@ fn row(visit: &Visit<'_>, item: &Item<'_>, amount: Option<&str>, button: Option<
 fn page_of(visit: &Visit<'_>, about: About<'_>) -> String {
     let Some((tenant, destination)) = about.place() else {
         let page = if let About::Check(check) = about { page_of_check(check) } else { None };
-        return visit.link(page.unwrap_or("/system"), &[]);
+        return visit.link(if visit.may::<ListHosts>() { page.unwrap_or("/system") } else { "/partners" }, &[]);
     };
     match (about.job(), about) {
         (Some(job), _) => format!("/jobs/{job}?tenant={tenant}"),
@@ -139,7 +140,7 @@ fn page_of(visit: &Visit<'_>, about: About<'_>) -> String {
 fn tab_of(kind: &str) -> &'static str {
     match kind {
         "schedule_stuck" => "schedule",
-        "answers_not_fetched" => "answers",
+        "answers_not_fetched" | "answer_overdue" => "answers",
         "serial_held" | "standing_order_held" | "needs_attention" | "query_fails" => "setup",
         "source_behind" | "balance_failed" => "rows",
         _ if kind.starts_with("rows_") => "rows",

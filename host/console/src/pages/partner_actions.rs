@@ -9,7 +9,7 @@ use waybill_api::requests::schedules::ScheduleSummary;
 use waybill_api::verbs::Resume;
 use waybill_operations::OperationError;
 use waybill_operations::destination_profile::DestinationProfile;
-use waybill_operations::destinations::{DISABLED, RETIRED};
+use waybill_operations::destinations::{DISABLED, NEEDS_ATTENTION, RETIRED};
 
 use super::parameters;
 use crate::visit::{Result, Visit};
@@ -61,6 +61,10 @@ pub(super) fn retire(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
 
 /// What makes a destination ready again.
 pub(super) fn remedies(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
+    // Without a command that resumes it, it waits for its ledger.
+    if profile.summary.status == NEEDS_ATTENTION && profile.summary.next.is_none() {
+        return html! { a.button href=(visit.tab_link(profile.summary.destination, "rows")) { "Open the ledger" } };
+    }
     let means = if profile.summary.status == RETIRED {
         "It takes jobs again, and the next run of each schedule covers the whole time since its last one."
     } else {

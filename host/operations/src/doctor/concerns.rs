@@ -3,12 +3,13 @@
 use std::collections::{HashMap, HashSet};
 
 use waybill_store::health::{Concern, DestinationHealth};
+use waybill_store::owed::findings::Acknowledgment;
 
 use super::diagnosis::{Diagnosis, problem};
 use super::rows;
 
 /// Each kind of concern, with what to do about it.
-const ADVICE: [(&str, &str); 19] = [
+const ADVICE: [(&str, &str); 20] = [
     (
         "undelivered",
         "These files were not delivered. `waybill job explain` says how to deliver one. If it is no longer needed, use `waybill job give-up`.",
@@ -42,7 +43,7 @@ const ADVICE: [(&str, &str); 19] = [
     ("answers_not_fetched", "A refusal may go unseen until this is fixed. Then try again with `waybill answer fetch`."),
     (
         "answer_overdue",
-        "The partner has not decided on these files within the agreed period. Ask them, and record what they say with `waybill answer add`. The finding ends with their decision, or after a week.",
+        "The partner has not decided on these files within the agreed period. Ask them, and record what they say with `waybill answer add`.",
     ),
     ("order_blocked", "Later jobs wait for these. Settle or replace them, or use `waybill job give-up`."),
     ("serial_held", "After a restore, state the last number with `waybill partner serial --last`."),
@@ -66,6 +67,10 @@ const ADVICE: [(&str, &str); 19] = [
         "retired_owes",
         "These partners are retired, and something is unfinished. `waybill partner retire NAME --dry-run` lists it, and says what to do.",
     ),
+    (
+        "disabled_owes",
+        "These partners are disabled, and jobs, rows or a balance are due. Run `waybill partner resume NAME`, or `waybill partner retire NAME` if one is no longer used.",
+    ),
     ("schedule_stuck", "`waybill partner show` says what is wrong."),
 ];
 
@@ -74,12 +79,7 @@ pub(super) fn diagnoses(concerns: &[Concern], destinations: &[DestinationHealth]
     let tenants: HashMap<_, _> = destinations.iter().map(|one| (one.id, &one.tenant)).collect();
     let has_several_tenants = tenants.values().collect::<HashSet<_>>().len() > 1;
     let in_words = |one: &Concern| {
-        let tenant = tenants.get(&one.destination).filter(|_| has_several_tenants);
-        let tenant = tenant.map(|tenant| format!(" of {tenant}")).unwrap_or_default();
-        let job = one.job.map(|job| format!(" (job {job})")).unwrap_or_default();
-        let answer = one.answer.map(|answer| format!(" (answer {answer})")).unwrap_or_default();
-        let why = one.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-        format!("{}{tenant}: {}{job}{answer}{why}", one.destination_name, one.subject)
+        finding(one, tenants.get(&one.destination).filter(|_| has_several_tenants).map(|name| name.as_str()))
     };
     let diagnose = |(kind, advice)| Diagnosis {
         findings: concerns.iter().filter(|one| one.kind == kind).map(in_words).collect(),
@@ -90,4 +90,17 @@ pub(super) fn diagnoses(concerns: &[Concern], destinations: &[DestinationHealth]
 
 pub(super) fn has_check(check: &str) -> bool {
     ADVICE.into_iter().chain(rows::CONCERNS).any(|(kind, _)| kind == check)
+}
+
+/// The `tenant` is named only in an installation that has several.
+fn finding(concern: &Concern, tenant: Option<&str>) -> String {
+    let tenant = tenant.map(|tenant| format!(" of {tenant}")).unwrap_or_default();
+    let job = concern.job.map(|job| format!(" (job {job})")).unwrap_or_default();
+    let answer = concern.answer.map(|answer| format!(" (answer {answer})")).unwrap_or_default();
+    let why = concern.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+    format!("{}{tenant}: {}{job}{answer}{why}", concern.destination_name, concern.subject)
+}
+
+pub(crate) fn is_snoozed(concern: &Concern, tenant: Option<&str>, snoozed: &[Acknowledgment]) -> bool {
+    problem(&concern.kind, [finding(concern, tenant)], "").apart_from(snoozed).findings.is_empty()
 }

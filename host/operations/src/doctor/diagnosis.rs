@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 use waybill_store::Timestamp;
 use waybill_store::owed::findings::{Acknowledgment, RecordedFinding};
 
@@ -44,6 +45,9 @@ pub struct Diagnosis {
     pub serious: bool,
     /// What a finding means, and what to do.
     pub advice: String,
+    /// The destinations that each finding concerns.
+    #[serde(skip)]
+    pub(super) destinations: HashMap<String, BTreeSet<Uuid>>,
 }
 
 /// A finding that raises no alert and sends no message for a time.
@@ -96,13 +100,35 @@ impl Diagnosis {
             subject: self.subject(finding).to_owned(),
             finding: finding.clone(),
             advice: self.advice.clone(),
+            destinations: self.destinations.get(finding).into_iter().flatten().copied().collect(),
         })
     }
 }
 
 pub(super) fn problem(check: &str, findings: impl IntoIterator<Item = String>, advice: &str) -> Diagnosis {
     let findings = BTreeSet::from_iter(findings).into_iter().collect();
-    Diagnosis { check: check.to_owned(), findings, acknowledged: Vec::new(), serious: true, advice: advice.to_owned() }
+    Diagnosis {
+        check: check.to_owned(),
+        findings,
+        acknowledged: Vec::new(),
+        serious: true,
+        advice: advice.to_owned(),
+        destinations: HashMap::new(),
+    }
+}
+
+/// A problem whose findings concern destinations, and therefore reach their tenants.
+pub(super) fn problem_at(check: &str, findings: impl IntoIterator<Item = (Uuid, String)>, advice: &str) -> Diagnosis {
+    let mut destinations = HashMap::<_, BTreeSet<_>>::new();
+    for (destination, finding) in findings {
+        destinations.entry(finding).or_default().insert(destination);
+    }
+    let diagnosis = problem(check, destinations.keys().cloned(), advice);
+    Diagnosis { destinations, ..diagnosis }
+}
+
+pub(super) fn note_at(check: &str, findings: impl IntoIterator<Item = (Uuid, String)>, advice: &str) -> Diagnosis {
+    Diagnosis { serious: false, ..problem_at(check, findings, advice) }
 }
 
 pub(super) fn note(check: &str, findings: impl IntoIterator<Item = String>, advice: &str) -> Diagnosis {

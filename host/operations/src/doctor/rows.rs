@@ -5,7 +5,7 @@ use waybill_store::rows::owed::RowNote;
 use super::diagnosis::{Diagnosis, note};
 
 /// Each kind of concern, with its advice.
-pub(super) const CONCERNS: [(&str, &str); 8] = [
+pub(super) const CONCERNS: [(&str, &str); 9] = [
     (
         "rows_owed",
         "The partner lacks these rows. `waybill row owed DESTINATION` lists them, and `waybill job explain` says what to do.",
@@ -20,7 +20,11 @@ pub(super) const CONCERNS: [(&str, &str); 8] = [
     ),
     (
         "rows_without_job",
-        "These rows wait for a next file, and none has come. `waybill row owed DESTINATION` names the deliveries that found them. Create a job with the same parameters, or write them off with `waybill job give-up`.",
+        "These rows are owed, and no file has taken them in time. `waybill row owed DESTINATION` names the deliveries that found them. Create a job with the same parameters, or write them off with `waybill row skip DESTINATION --keys FILE`. If another program creates the jobs, state its times under [destination.expected].",
+    ),
+    (
+        "rows_backlog",
+        "New rows come at least as fast as `max_rows` lets them be sent. Raise it, or send files more often. The finding ends with the first file after which fewer rows are owed.",
     ),
     (
         "rows_limited",
@@ -34,7 +38,10 @@ pub(super) const CONCERNS: [(&str, &str); 8] = [
         "query_fails",
         "Correct the query, or undo the change. Jobs are not held back. The finding ends once the query can run: hosts keep checking, and `waybill partner check DESTINATION` does so at once.",
     ),
-    ("balance_failed", "Fix the cause, then run `waybill partner balance DESTINATION`."),
+    (
+        "balance_failed",
+        "Fix the cause, then run `waybill partner balance DESTINATION`. If the query cannot be balanced, snooze this finding.",
+    ),
 ];
 
 pub(super) fn notes(found: &[RowNote]) -> Vec<Diagnosis> {

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use uuid::Uuid;
 use waybill_store::calendars::{self, StoredCalendar};
 use waybill_store::scheduled_jobs::{self, OutdatedJob};
 use waybill_store::schedules::ScheduleState;
 use waybill_store::versions::{self, Disagreement};
 use waybill_store::{Pool, StoreError};
 
-use super::diagnosis::{Diagnosis, note, problem};
+use super::diagnosis::{Diagnosis, note, note_at, problem_at};
 use crate::schedules::{self, Cause};
 
 #[derive(Default)]
@@ -32,27 +33,28 @@ impl SchedulesAndVersions {
     pub fn diagnoses(&self) -> Vec<Diagnosis> {
         let overdue = self.schedules.iter().filter(|state| state.destination_enabled && schedules::is_overdue(state));
         vec![
-            problem(
+            problem_at(
                 "open_periods",
                 self.open_periods(Cause::NoJob),
                 "No job for these rows is on record. Create their job with `waybill job retry --destination NAME --schedule NAME`, or use `waybill job give-up --destination NAME --schedule NAME` if the partner has them.",
             ),
-            problem(
+            problem_at(
                 "schedule_overdue",
-                overdue.map(|state| format!("{}: {}", state.destination_name, state.schedule.name)),
+                overdue
+                    .map(|state| (state.destination, format!("{}: {}", state.destination_name, state.schedule.name))),
                 "No host with the role upkeep has these schedules and their queries. Give one the bundle, or retire a destination that is no longer used.",
             ),
-            note(
+            note_at(
                 "removed_schedules",
                 self.open_periods(Cause::Removed),
                 "Nothing exports this time. Put the schedule back, or close its period with `waybill job give-up --destination NAME --schedule NAME`.",
             ),
-            problem(
+            problem_at(
                 "schedules_overlap",
                 self.warnings(true),
                 "Each schedule has its own chain of periods. Join the two in destinations.toml, or give them different scopes.",
             ),
-            note(
+            note_at(
                 "schedule_warnings",
                 self.warnings(false),
                 "Correct the schedule in destinations.toml, unless this is meant.",
@@ -64,17 +66,17 @@ impl SchedulesAndVersions {
                     .filter_map(|one| Some(format!("{}: {}", one.destination_name, one.calendar.warning(one.now)?))),
                 "Get the coming days off from the partner. A running host notices the changed file.",
             ),
-            problem(
+            problem_at(
                 "query_changed",
                 self.outdated_jobs(),
                 "These scheduled jobs were created for another query than the one in force. Put that bundle back, or let them use the new query with `waybill partner resume NAME --new-query` or `waybill job approve`.",
             ),
-            problem(
+            problem_at(
                 "hosts_disagree",
                 self.disagreements(false),
                 "These hosts deliver with their own bundle, and run only those schedules that are also in force. Give all hosts the same bundle. To keep an older revision, raise its `revision` above the database's.",
             ),
-            note(
+            note_at(
                 "hosts_keep_secrets_apart",
                 self.disagreements(true),
                 "These hosts read a key, password or address from another place. Unless that is meant, give all hosts the same destinations.toml.",
@@ -83,7 +85,7 @@ impl SchedulesAndVersions {
     }
 
     /// One finding for each schedule, which names its oldest period of this cause.
-    fn open_periods(&self, cause: Cause) -> Vec<String> {
+    fn open_periods(&self, cause: Cause) -> Vec<(Uuid, String)> {
         let of_schedule = |state: &ScheduleState, siblings| {
             let mut open = schedules::open_periods(state, siblings).into_iter().filter(|period| period.cause == cause);
             let oldest = open.next()?;
@@ -98,33 +100,38 @@ impl SchedulesAndVersions {
             ))
         };
         schedules::by_destination(&self.schedules)
-            .flat_map(|siblings| siblings.iter().filter_map(move |state| of_schedule(state, siblings)))
+            .flat_map(|siblings| {
+                siblings.iter().filter_map(move |state| Some((state.destination, of_schedule(state, siblings)?)))
+            })
             .collect()
     }
 
-    fn warnings(&self, sends_rows_twice: bool) -> Vec<String> {
+    fn warnings(&self, sends_rows_twice: bool) -> Vec<(Uuid, String)> {
         let mut all = Vec::new();
         for siblings in schedules::by_destination(&self.schedules) {
             let Some(any) = siblings.first() else { continue };
             let warnings =
                 schedules::warnings(siblings).into_iter().filter(|one| one.sends_rows_twice == sends_rows_twice);
-            all.extend(warnings.map(|one| format!("{}: {}", any.destination_name, one.text)));
+            all.extend(warnings.map(|one| (any.destination, format!("{}: {}", any.destination_name, one.text))));
         }
         all
     }
 
-    fn outdated_jobs(&self) -> Vec<String> {
+    fn outdated_jobs(&self) -> Vec<(Uuid, String)> {
         let mut by_destination = BTreeMap::new();
         for one in &self.outdated_jobs {
-            by_destination.entry(&one.destination_name).or_insert((one.job, 0)).1 += 1;
+            by_destination.entry((one.destination, &one.destination_name)).or_insert((one.job, 0)).1 += 1;
         }
-        by_destination
-            .into_iter()
-            .map(|(name, (oldest, count))| format!("{name}: {count} queued, first job {oldest}"))
-            .collect()
+        let findings = by_destination.iter().map(|((id, name), (oldest, count))| {
+            // Findings with one subject are recorded only once, and two tenants may use the same name.
+            let is_ambiguous = by_destination.keys().any(|(other, its_name)| other != id && its_name == name);
+            let which = if is_ambiguous { format!(" ({id})") } else { String::new() };
+            (*id, format!("{name}{which}: {count} queued, first job {oldest}"))
+        });
+        findings.collect()
     }
 
-    fn disagreements(&self, only_references: bool) -> Vec<String> {
+    fn disagreements(&self, only_references: bool) -> Vec<(Uuid, String)> {
         let in_words = |one: &Disagreement| {
             let Disagreement { host, destination_name: name, revision, highest_revision, .. } = one;
             if revision < highest_revision {
@@ -135,6 +142,10 @@ impl SchedulesAndVersions {
             let difference = one.difference.as_deref().unwrap_or("the file is arranged differently");
             format!("{name}: on the host {host}, compared with the destinations.toml in force: {difference}")
         };
-        self.disagreements.iter().filter(|one| one.only_references == only_references).map(in_words).collect()
+        self.disagreements
+            .iter()
+            .filter(|one| one.only_references == only_references)
+            .map(|one| (one.destination, in_words(one)))
+            .collect()
     }
 }

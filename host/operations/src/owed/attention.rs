@@ -9,8 +9,9 @@ use waybill_store::health::{self, Concern};
 use waybill_store::hosts::{self, HostRole};
 use waybill_store::owed::findings::{self, RecordedFinding};
 use waybill_store::owed::problems::{self, FileState, Problem};
-use waybill_store::{self as store, Pool, StoreError, Timestamp};
+use waybill_store::{self as store, DestinationState, Pool, StoreError, Timestamp};
 
+use super::conditions;
 use super::day::{best_cause, causes_of, needs_cause, owed_rows};
 use crate::error::OperationError;
 use crate::explain;
@@ -20,7 +21,7 @@ use crate::standing::{self, Standings};
 const MOST_OF_A_STATE: u16 = 50;
 
 /// The kinds of concerns, the most urgent first, each with its heading and what it means.
-pub const CONCERNS: [(&str, &str, &str); 23] = [
+pub const CONCERNS: [(&str, &str, &str); 25] = [
     ("unknown_outcomes", "Outcome unknown", "The partner may or may not have this file."),
     ("unclear_answer", "Unclear answer", "This file of the partner counts for no delivery. It may be a refusal."),
     (
@@ -31,6 +32,7 @@ pub const CONCERNS: [(&str, &str, &str); 23] = [
     ("answers_not_fetched", "Answers not fetched", "A refusal may go unseen until this is fixed."),
     ("answer_overdue", "Answer is overdue", "The partner has not decided on this file within the agreed period."),
     ("needs_attention", "Needs attention", "Its jobs wait until somebody fixes it."),
+    ("disabled_owes", "Disabled", "Nothing is sent or checked until somebody resumes the partner."),
     ("query_fails", "Query fails", "No file can be built until the query can run."),
     ("order_blocked", "Holds up others", "Later jobs wait until it is settled, retried or given up."),
     ("approval", "Needs approval", "The file is built, and leaves once a person approves it."),
@@ -48,6 +50,7 @@ pub const CONCERNS: [(&str, &str, &str); 23] = [
         "No run would take these rows. Somebody must send them or write them off, after a balance.",
     ),
     ("rows_without_job", "Rows owed", "They wait for a next file, and no job with their parameters has come."),
+    ("rows_backlog", "Backlog", "It is not shrinking, because max_rows limits each file."),
     ("rows_limited", "Rows cut off", "The query's LIMIT may keep rows from ever leaving."),
     ("source_behind", "Source lags", "Newer rows cannot leave until the replica has caught up."),
     ("balance_failed", "Not balanced", "Rows may be missed unnoticed until a balance succeeds."),
@@ -66,7 +69,8 @@ pub struct Attention {
     pub problem_count: u32,
     /// What else does not go on until a person acts.
     pub concerns: Vec<Concern>,
-    /// What the doctor found when a host last ran its checks. Only a caller who may see all tenants gets it.
+    /// What the doctor found when a host last ran its checks. A caller who may not see all tenants gets only what concerns
+    /// their destinations.
     pub findings: Vec<RecordedFinding>,
     /// No running host has the role worker, or none has the role upkeep, so nothing is delivered.
     pub stopped: bool,
@@ -86,7 +90,7 @@ pub async fn read(
 ) -> Result<Attention, OperationError> {
     let (mut owed, mut concerns, hosts) = tokio::try_join!(
         problems::list(pool, tenants, destinations, MOST_OF_A_STATE),
-        health::concerns(pool, tenants, destinations, Some(MOST_OF_A_STATE)),
+        concerns_of(pool, tenants, destinations),
         hosts::list(pool)
     )?;
     fill_in_causes(pool, &mut owed.listed).await?;
@@ -98,9 +102,13 @@ pub async fn read(
     };
     concerns.retain(|concern| concern.kind != "unknown_outcomes" || !is_listed(concern));
     concerns.sort_by_key(|concern| CONCERNS.iter().position(|(kind, ..)| *kind == concern.kind));
-    let mut findings = if tenants.is_none() { findings::recorded(pool).await? } else { Vec::new() };
+    let mut findings = findings::recorded(pool).await?;
     // These were read just now.
     findings.retain(|one| one.check != "hosts" && CONCERNS.iter().all(|(kind, ..)| *kind != one.check));
+    if let Some(tenants) = tenants.filter(|_| !findings.is_empty()) {
+        let visible = crate::destinations::states_of_tenants(pool, tenants, destinations).await?;
+        findings = findings.into_iter().filter_map(|finding| for_tenant(finding, &visible)).collect();
+    }
     Ok(Attention {
         problem_count: owed.counts.iter().map(|one| one.count).sum(),
         problems: owed.listed,
@@ -108,6 +116,39 @@ pub async fn read(
         findings,
         stopped: [HostRole::Worker, HostRole::Upkeep].into_iter().any(|role| !hosts.iter().any(|host| host.runs(role))),
     })
+}
+
+async fn concerns_of(
+    pool: &Pool,
+    tenants: Option<&[Uuid]>,
+    destinations: Option<&[Uuid]>,
+) -> Result<Vec<Concern>, StoreError> {
+    let mut all = health::concerns(pool, tenants, destinations, Some(MOST_OF_A_STATE)).await?;
+    all.extend(conditions::concerns(pool, tenants, destinations, &findings::acknowledgments(pool).await?).await?);
+    Ok(all)
+}
+
+/// What a caller who sees only these destinations learns of a finding.
+fn for_tenant(finding: RecordedFinding, visible: &[DestinationState]) -> Option<RecordedFinding> {
+    let own = visible.iter().filter(|one| finding.destinations.contains(&one.id));
+    let (destinations, names): (Vec<_>, Vec<_>) = own.map(|one| (one.id, one.name.as_str())).unzip();
+    match finding.check.as_str() {
+        "restore" => Some(finding),
+        _ if destinations.is_empty() => None,
+        // Their texts can quote the settings of other tenants.
+        "bundles" | "hosts_disagree" => {
+            let text = format!("{}: its changed settings are not in force on every host", names.join(", "));
+            let advice = "Files may be sent with the earlier settings. Ask an administrator to correct the bundle.";
+            Some(RecordedFinding {
+                subject: text.clone(),
+                finding: text,
+                advice: advice.to_owned(),
+                destinations,
+                ..finding
+            })
+        }
+        _ => Some(RecordedFinding { destinations, ..finding }),
+    }
 }
 
 async fn awaited_until(pool: &Pool, problem: &Problem) -> Result<Option<Timestamp>, StoreError> {
@@ -185,5 +226,5 @@ pub async fn all_concerns(
 ) -> Result<Vec<Concern>, OperationError> {
     let mut listed = problems::list(pool, tenants, destinations, MOST_OF_A_STATE).await?.listed;
     fill_in_causes(pool, &mut listed).await?;
-    Ok([as_concerns(&listed), health::concerns(pool, tenants, destinations, Some(MOST_OF_A_STATE)).await?].concat())
+    Ok([as_concerns(&listed), concerns_of(pool, tenants, destinations).await?].concat())
 }

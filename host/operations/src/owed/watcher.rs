@@ -8,7 +8,7 @@ use std::time::Duration;
 use waybill_rules::job::model::Job;
 use waybill_rules::zone::Zone;
 use waybill_store::owed::problems::{self, FileState, Unannounced};
-use waybill_store::owed::{expected_files, findings, incidents};
+use waybill_store::owed::{conditions, expected_files, findings, incidents};
 use waybill_store::{self as store, Pool, StoreError};
 
 use super::states::{general_cause, label, no_job_for};
@@ -44,6 +44,13 @@ impl Watcher {
 
     /// Runs the doctor's checks, and records what they find.
     pub async fn examine(&self) -> Result<(), OperationError> {
+        // The limit keeps a long history from delaying the checks after an upgrade.
+        const MOST_STEPS: usize = 500;
+        for _ in 0..MOST_STEPS {
+            if !conditions::mark_overdue_answers(&self.pool).await? {
+                break;
+            }
+        }
         let found = Examination::read(&self.pool).await?.findings_to_announce();
         Ok(findings::record(&self.pool, &found).await?)
     }

@@ -146,15 +146,19 @@ pub async fn balance(
                 return Err(unanswered(pool, id, wait).await?);
             }
             let text = format!("The rows were not checked, because {why}.");
-            stored::record(pool, id, &version.query_digest, &text, true, &[]).await?;
+            stored::record(pool, id, &version.query_digest, &text, true, &[], Some(&text)).await?;
             return Err(OperationError::try_again("NotChecked", Message::new(text)));
         }
     };
     let owed = owed::summary(pool, id).await?.owed;
     let batches: Vec<_> = queries.iter().filter_map(|one| one.batch).collect();
+    let not_run = queries.iter().find_map(|one| {
+        Some(format!("The query \"{}\" was not fully checked. {}", one.query, one.why_incomplete.as_ref()?))
+    });
     let balanced =
         BalancedRows { destination: id, queries, needs_person: owed.keys().any(|why| why.needs_person()), owed };
-    stored::record(pool, id, &version.query_digest, &balanced.counts_in_words(), false, &batches).await?;
+    stored::record(pool, id, &version.query_digest, &balanced.counts_in_words(), false, &batches, not_run.as_deref())
+        .await?;
     Ok(balanced)
 }
 

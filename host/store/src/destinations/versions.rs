@@ -199,6 +199,7 @@ pub async fn compare(
 #[derive(Debug)]
 pub struct Disagreement {
     pub host: String,
+    pub destination: Uuid,
     pub destination_name: String,
     pub revision: i32,
     pub highest_revision: i32,
@@ -213,7 +214,7 @@ pub async fn disagreements(pool: &Pool) -> Result<Vec<Disagreement>, StoreError>
     let query = sqlx::query_as!(
         Disagreement,
         r#"-- store::disagreements
-           SELECT served.host_id AS host, destination.name AS destination_name, own.revision,
+           SELECT served.host_id AS host, destination.id AS destination, destination.name AS destination_name, own.revision,
                   destination.revision AS highest_revision,
                   describe_changes(in_force.description, own.description) AS difference,
                   own.revision = destination.revision AND NOT EXISTS (

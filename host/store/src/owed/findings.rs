@@ -5,6 +5,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
+use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -20,6 +21,9 @@ pub struct RecordedFinding {
     pub finding: String,
     /// What to do about it.
     pub advice: String,
+    /// The destinations that it concerns. It is empty for a finding about the installation.
+    #[serde(default)]
+    pub destinations: Vec<Uuid>,
 }
 
 /// Makes these the findings on record.
@@ -37,7 +41,7 @@ pub async fn recorded(pool: &Pool) -> Result<Vec<RecordedFinding>, StoreError> {
     let query = sqlx::query_as!(
         RecordedFinding,
         r#"-- store::recorded_findings
-           SELECT check_name AS "check", subject, finding, advice FROM findings
+           SELECT check_name AS "check", subject, finding, advice, destinations FROM findings
            WHERE (check_name, subject) NOT IN (SELECT check_name, subject FROM acknowledged_findings WHERE until > statement_timestamp())
              AND (check_name <> 'restore' OR installation_is_held())
            ORDER BY check_name, finding"#

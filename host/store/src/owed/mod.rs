@@ -1,5 +1,6 @@
 //! What is owed and was not delivered, and how people learn of it.
 
+pub mod conditions;
 pub mod days;
 pub mod expected_files;
 pub mod findings;

@@ -164,15 +164,17 @@ pub async fn record(
     sentence: &str,
     has_failed: bool,
     batches: &[i64],
+    why_incomplete: Option<&str>,
 ) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::record_balance
-         SELECT FROM record_balance($1, $2, $3, $4, $5)",
+         SELECT FROM record_balance($1, $2, $3, $4, $5, $6)",
         destination,
         query_digest,
         sentence,
         has_failed,
-        batches
+        batches,
+        why_incomplete
     );
     run!(pool, "record_balance", query.execute).map(drop)
 }

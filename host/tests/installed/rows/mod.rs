@@ -10,6 +10,7 @@ mod plans;
 mod promise;
 mod questions;
 mod sources;
+mod status;
 mod told;
 mod write_offs;
 

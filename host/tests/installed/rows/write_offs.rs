@@ -28,6 +28,29 @@ async fn a_write_off_a_skip_and_its_undoing_survive_a_restore() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_rest_of_a_partly_sent_release_is_owed_after_a_restore() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    let host = dump_while_stopped(&acme, host).await?;
+    acme.ok("waybill row resend acme 1 2 --reason mislaid");
+    sql(&acme, "DELETE FROM source.payments WHERE id = 2");
+    assert_eq!(next_file(&acme, "b").await?, [1]);
+    acme.until("cat data/journal-*/*.jsonl", "resend_rows").await?;
+    host.stop();
+
+    add(&acme, 2);
+    let _host = restore(&acme).await?;
+    recover(&acme).says(0, &["1 forgotten file"]).omits(&["mislaid"]);
+    assert_eq!(super::state(&acme, "a"), "rows_owed");
+    add(&acme, 3);
+    assert_eq!(next_file(&acme, "c").await?, [3]);
+    acme.ok("waybill row resend acme 2 --reason 'they lack it'");
+    assert_eq!((next_file(&acme, "d").await?, super::state(&acme, "a").as_str()), (vec![2], "delivered"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_answers_of_a_destination_that_a_recovery_has_disabled_are_read() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*'", BY_FILE)?;

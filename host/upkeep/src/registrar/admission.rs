@@ -207,17 +207,19 @@ fn serve(state: &mut State, run: &mut RunReport, Candidate { directory, contents
     let earlier = old.iter().flat_map(BundleState::in_service).filter(|earlier| earlier.partner == bundle.partner);
     let kept: Vec<_> = earlier.filter_map(|earlier| with_only(earlier, stays)).collect();
     let reported: HashSet<_> =
-        old.iter().filter(|old| old.contents == contents).flat_map(|old| &old.refusals).collect();
-    let mut refusals = Vec::new();
+        old.iter().filter(|old| old.contents == contents).flat_map(|old| old.refusals.keys()).collect();
+    let mut refusals = BTreeMap::new();
     for refused in &bundle.refused {
         let why = format!("in bundle {}, {refused}", bundle.directory);
+        let earlier = kept.iter().flat_map(|kept| &kept.destinations).filter(|one| is_version_of(refused, one));
+        let unchanged: Vec<_> = earlier.map(|one| one.id).collect();
         if !reported.contains(&why) {
-            let serving = kept.iter().flat_map(|kept| &kept.destinations).any(|one| is_version_of(refused, one));
+            let serving = !unchanged.is_empty();
             let change = BundleChange::Refused { bundle: bundle.directory.clone(), why: why.clone(), serving };
             change.log();
             run.changes.push(change);
         }
-        refusals.push(why);
+        refusals.insert(why, unchanged);
     }
     let blocked = has_conflict(&bundle).then_some(loaded);
     state.known.insert(directory, BundleState { refusals, contents, served: Some(bundle), kept, blocked });

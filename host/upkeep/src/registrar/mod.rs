@@ -38,6 +38,7 @@ use uuid::Uuid;
 use waybill_bundle::{BundleError, BundleFault};
 use waybill_plugin::{Bundle, BundleDigests, PluginError, Plugins, Registry, Scanner};
 use waybill_rules::job::facts::Sha256;
+use waybill_store::hosts::Refusals;
 use waybill_store::{self as store, Pool, StoreError};
 
 pub use self::changes::BundleChange;
@@ -59,7 +60,7 @@ pub struct Registrar {
     stop: CancellationToken,
     state: Mutex<State>,
     /// A copy of the refusals in `state`, which is locked for the whole of a run.
-    refusals: watch::Sender<Vec<String>>,
+    refusals: watch::Sender<Refusals>,
 }
 
 /// The results of a run so far.
@@ -132,7 +133,7 @@ impl Registrar {
 
     /// Watches the reasons for which bundles or destinations are refused. The receiver is also notified when the served
     /// bundles change.
-    pub fn refusals(&self) -> watch::Receiver<Vec<String>> {
+    pub fn refusals(&self) -> watch::Receiver<Refusals> {
         self.refusals.subscribe()
     }
 
@@ -356,8 +357,9 @@ fn refuse(
 ) {
     let bundle = directory_name(&directory);
     let old = state.known.remove(&directory);
-    let refusals = vec![refused.to_string()];
-    let logged = old.as_ref().is_some_and(|old| old.contents == contents && old.refusals == refusals);
+    let unchanged = old.iter().flat_map(BundleState::in_service).flat_map(|served| &served.destinations);
+    let refusals = Refusals::from([(refused.to_string(), unchanged.map(|one| one.id).collect())]);
+    let logged = old.as_ref().is_some_and(|old| old.contents == contents && old.refusals.keys().eq(refusals.keys()));
     let (served, kept) = old.map(|old| (old.served, old.kept)).unwrap_or_default();
     let serving = served.as_ref().is_some_and(|served| !served.destinations.is_empty());
     state.known.insert(directory, BundleState { refusals, contents, served, kept, blocked });

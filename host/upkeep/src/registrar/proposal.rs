@@ -77,7 +77,10 @@ impl Proposal {
         run.into_result()?;
         let served = state.known.values().filter_map(|known| known.served.as_ref()).flat_map(destinations_of);
         let unread = self.unread.iter().map(|(_, refused)| refused.to_string());
-        Ok((served.collect(), unread.chain(state.known.values().flat_map(|known| known.refusals.clone())).collect()))
+        Ok((
+            served.collect(),
+            unread.chain(state.known.values().flat_map(|known| known.refusals.keys().cloned())).collect(),
+        ))
     }
 
     fn bundles(&self) -> impl Iterator<Item = &Arc<Bundle>> {

@@ -8,6 +8,7 @@ use tokio::task::JoinHandle;
 use waybill_bundle::{BundleError, BundleFault, DatabaseFacts, check_conflicts};
 use waybill_plugin::{Bundle, BundleDigests, Scanner};
 use waybill_rules::job::facts::Sha256;
+use waybill_store::hosts::Refusals;
 
 #[derive(Default)]
 pub(super) struct State {
@@ -46,7 +47,7 @@ impl State {
 /// The state of a bundle's directory when it was last accepted or refused.
 pub(super) struct BundleState {
     /// Why the bundle is refused, or single destinations of it.
-    pub refusals: Vec<String>,
+    pub refusals: Refusals,
     pub contents: Sha256,
     /// The version that is served, which is the newest one that was not refused.
     pub served: Option<Arc<Bundle>>,

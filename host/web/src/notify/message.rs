@@ -95,6 +95,8 @@ fn of_findings(incident: &Incident, check: &str, console: &ConsoleAddress) -> (S
         "answer_needs_person" => "A partner's answer needs a person".to_owned(),
         "answers_not_fetched" => "A partner's answers cannot be fetched".to_owned(),
         "answer_overdue" => "A partner's answer is overdue".to_owned(),
+        "disabled_owes" => "A partner is still disabled, and work is due".to_owned(),
+        "rows_backlog" => "A backlog of rows is not shrinking".to_owned(),
         "expiry" => "A token, key or certificate ends soon or has ended".to_owned(),
         "refused_recipients" => "Somebody does not get these mails".to_owned(),
         "restore" => "All jobs are held after a restore of the database".to_owned(),
@@ -168,7 +170,7 @@ fn ending(incident: &Incident) -> (&'static str, String) {
             ("Acknowledged", "A person has acknowledged this. It is reported again when that runs out.".to_owned())
         } else {
             let unless = match incident.check.as_deref() {
-                Some("answer_overdue" | "unclear_answer") => "after a week, whether or not the partner has decided",
+                Some("unclear_answer") => "after a week, whether or not the partner has decided",
                 _ => "when what it was about is dismissed, disabled, stopped or gone",
             };
             ("No longer reported", format!("That need not mean that it was fixed. This finding also ends {unless}."))

@@ -185,6 +185,7 @@ BEGIN
         ON CONFLICT DO NOTHING;
     END LOOP;
     DELETE FROM answer_readers WHERE destination_id = NEW.id AND key <> ALL (new_keys);
+    UPDATE answer_folders SET overdue_noted_until = NULL WHERE destination_id = NEW.id AND overdue_noted_until IS NOT NULL;
     -- A longer period takes back the silence that has counted too early.
     UPDATE answer_readers SET silent_for = silent_for * tstzmultirange(tstzrange(NULL, clock_timestamp() - make_interval(secs => (one ->> 'period_seconds')::float8)))
     FROM answer_readers_in(NEW.rules) AS one WHERE destination_id = NEW.id AND key = reader_key(one);
@@ -1126,12 +1127,130 @@ FROM events AS event;
 COMMENT ON VIEW event_data IS 'The events as their readers get them, with the names that destination and file have now.';
 GRANT SELECT ON event_data TO waybill_api, waybill_dispatcher, waybill_reader;
 
+CREATE OR REPLACE FUNCTION row_findings() RETURNS TABLE (kind text, destination uuid, subject text, why text, is_concern boolean)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp ROWS 10 AS $$
+BEGIN
+    RETURN QUERY
+    WITH keyed AS MATERIALIZED (
+        SELECT id, rules, enabled FROM destinations WHERE id IN (SELECT destination_id FROM row_records WHERE retired_at IS NULL AND send <> 'all'))
+    SELECT 'rows_question', id, 'the record of rows', what_has_changed(id), true FROM keyed
+    WHERE enabled AND why_rows_wait(id) NOT IN ('restored', 'earlier_files')
+    UNION ALL
+    SELECT 'rows_missed', destination_id, format('what a balance or release found in the query "%s"', query), NULL, true FROM row_records AS known
+    WHERE retired_at IS NULL AND EXISTS (
+        SELECT FROM row_batches AS origin WHERE record_id = known.id AND has_debts AND job_id IS NULL
+          AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person LIMIT 1))
+    UNION ALL
+    SELECT DISTINCT 'rows_to_follow', keyed.id, format('owed rows of the query "%s"', query), NULL::text, false
+    FROM keyed JOIN row_records AS known ON destination_id = keyed.id AND retired_at IS NULL
+    JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
+    WHERE enabled AND (SELECT true FROM rows_owed_by(batch) WHERE NOT needs_person AND NOT is_carried LIMIT 1)
+    UNION ALL
+    SELECT 'no_balance', id, 'its rows are not balanced', NULL, false FROM keyed WHERE enabled AND NOT rules -> 'rows' ? 'balance_seconds'
+    UNION ALL
+    SELECT CASE WHEN is_certain THEN 'query_fails' ELSE 'query_unchecked' END, id, 'its next file', fault, is_certain
+    FROM query_faults() JOIN destinations ON id = destination_id WHERE enabled
+    UNION ALL
+    SELECT notes.kind, id, 'its last build', note, notes.kind <> 'source_in_doubt'
+    FROM source_notes AS notes JOIN destinations ON id = destination_id WHERE NOT is_retired(id);
+END $$;
+COMMENT ON FUNCTION row_findings IS 'What the doctor says about rows and sources, apart from the problems of single files.';
+REVOKE ALL ON FUNCTION row_findings FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION row_findings TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+CREATE OR REPLACE FUNCTION rows_awaiting_file(destination uuid) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        WITH waiting AS (
+            SELECT known.id AS ledger, query, batch.scope_digest, batch.kind = 'balance' AS is_found_by_balance,
+                   min(greatest(batch.began_at, batch.returned_at, seen.began_at, seen.returned_at,
+                                (SELECT max(recorded_at) FROM cancellation_requests
+                                 WHERE tenant_id = job.tenant_id AND job_id = job.id))) AS since
+            FROM row_records AS known
+            JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open OR held <> applied)
+            LEFT JOIN export_jobs AS job ON job.id = batch.job_id
+            -- A larger backlog is judged by whether it shrinks.
+            CROSS JOIN LATERAL (
+                SELECT min(seen_by) AS seen_by
+                FROM (SELECT seen_by FROM row_debts
+                      WHERE batch_id = batch.id AND NOT needs_person AND carried_by IS NULL LIMIT 1000) AS some_rows
+            ) AS due
+            LEFT JOIN row_batches AS seen ON seen.id = due.seen_by
+            WHERE known.destination_id = destination AND retired_at IS NULL AND known.send <> 'all'
+              AND CASE WHEN due.seen_by IS NULL AND isempty(returning_rows(batch)) THEN false
+                       -- A file that has failed needs a person itself.
+                       WHEN job.status IN ('Failed', 'Rejected')
+                           THEN (delivery_state(job.tenant_id, job.delivery_key)).state NOT IN ('failed', 'rejected')
+                       ELSE true END
+            GROUP BY known.id, batch.scope_digest, is_found_by_balance)
+        SELECT coalesce(jsonb_agg(jsonb_build_object(
+            'query', query, 'since', since, 'is_found_by_balance', is_found_by_balance, 'scope', selected.scope,
+            'has_job', EXISTS (
+                SELECT FROM export_jobs AS job
+                WHERE destination_id = destination AND status IN ('Queued', 'Running')
+                  AND coalesce(not_before <= statement_timestamp(), true)
+                  AND NOT EXISTS (SELECT FROM jsonb_each_text(selected.scope) WHERE value <> job.scope ->> key)),
+            'backlogs', coalesce(latest.backlogs, '{}'))), '[]')
+        FROM waiting, LATERAL (
+            SELECT array_agg(job_id ORDER BY id DESC) AS jobs,
+                   array_agg(CASE WHEN rows_taken >= max_rows THEN rows_left ELSE 0 END ORDER BY id DESC) AS backlogs
+            FROM (SELECT * FROM row_batches AS file
+                  WHERE record_id = ledger AND scope_digest = waiting.scope_digest AND kind = 'file'
+                    AND batch_has_arrived(file) ORDER BY id DESC LIMIT 2) AS files
+        ) AS latest, LATERAL (
+            SELECT coalesce(jsonb_object_agg(key, job.scope ->> key), '{}') AS scope
+            FROM export_jobs AS job, destination_versions AS version, unnest(parameters) AS key
+            WHERE job.id = latest.jobs[1] AND version.destination_id = destination AND in_force_since IS NOT NULL
+              AND key NOT IN ('period_start', 'period_end', 'delivered_until') AND job.scope ->> key IS NOT NULL
+        ) AS selected);
+END $$;
+COMMENT ON FUNCTION rows_awaiting_file IS
+    'For each query and scope with owed rows that the next file should take: since when they wait.';
+REVOKE ALL ON FUNCTION rows_awaiting_file FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION condition_facts(tenants uuid[], wanted uuid[]) RETURNS SETOF jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
+DECLARE
+    has_several_tenants boolean := (SELECT count(DISTINCT coalesce(tenant_name, tenant_id::text)) > 1 FROM destinations);
+    can_balance boolean := NOT installation_is_held() AND EXISTS (
+        SELECT FROM hosts
+        WHERE 'worker' = ANY (roles) AND stopped_at IS NULL AND seen_at > statement_timestamp() - interval '30 seconds');
+BEGIN
+    RETURN QUERY
+    SELECT jsonb_build_object(
+        'id', id, 'name', name, 'tenant', tenant_id, 'now', statement_timestamp(),
+        'tenant_name', CASE WHEN has_several_tenants THEN coalesce(tenant_name, tenant_id::text) END,
+        'is_enabled', enabled, 'is_retired', NOT enabled AND is_retired(id),
+        'job_due_since', (SELECT min(greatest(created_at, not_before)) FROM export_jobs
+                          WHERE NOT enabled AND destination_id = one.id AND status = 'Queued'),
+        'expected', (SELECT definition FROM expected_files WHERE destination_id = one.id),
+        'owed', CASE WHEN rules ? 'rows' THEN rows_awaiting_file(id) ELSE '[]' END,
+        'balance', (
+            SELECT jsonb_build_object(
+                'why_incomplete', why_incomplete, 'can_start', can_balance AND why_rows_wait(one.id) IS NULL,
+                'awaited_since', coalesce(ended_at, greatest(first.began_at, (
+                    SELECT max(in_force_since) FROM destination_versions WHERE destination_id = one.id))))
+            FROM row_records AS known
+            CROSS JOIN LATERAL (SELECT began_at FROM row_batches WHERE record_id = known.id ORDER BY id LIMIT 1) AS first
+            LEFT JOIN row_balances USING (destination_id)
+            WHERE destination_id = one.id AND retired_at IS NULL AND send <> 'all' AND rules -> 'rows' ? 'balance_seconds'
+            ORDER BY first.began_at LIMIT 1),
+        'unanswered', CASE WHEN rules ? 'answers' THEN long_unanswered_files(id) ELSE '{}' END)
+    FROM destinations AS one WHERE coalesce(tenant_id = ANY (tenants), true) AND coalesce(id = ANY (wanted), true)
+    ORDER BY name, id;
+END $$;
+COMMENT ON FUNCTION condition_facts IS 'The facts about each of these destinations. A null array stands for all.';
+REVOKE ALL ON FUNCTION condition_facts FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION condition_facts
+    TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+
 CREATE OR REPLACE FUNCTION record_findings(all_found jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     present findings[] := ARRAY(
-        SELECT DISTINCT ON ("check", subject) ("check", subject, finding, advice, NULL)::findings
-        FROM jsonb_to_recordset(all_found) AS one ("check" text, subject text, finding text, advice text));
+        SELECT DISTINCT ON ("check", subject) ("check", subject, finding, advice, NULL, destinations)::findings
+        FROM jsonb_to_recordset(all_found) AS one ("check" text, subject text, finding text, advice text, destinations uuid[]));
     shrunk bigint[];
     added record;
     joined bigint;
@@ -1142,8 +1261,9 @@ BEGIN
         WHERE (check_name, subject) IN (SELECT check_name, subject FROM findings EXCEPT SELECT check_name, subject FROM unnest(present))
         RETURNING incident_id)
     SELECT array_agg(DISTINCT incident_id) INTO shrunk FROM gone;
-    UPDATE findings AS known SET finding = changed.finding
-    FROM (SELECT check_name, subject, finding FROM unnest(present) EXCEPT SELECT check_name, subject, finding FROM findings) AS changed
+    UPDATE findings AS known SET finding = changed.finding, destinations = changed.destinations
+    FROM (SELECT check_name, subject, finding, destinations FROM unnest(present)
+          EXCEPT SELECT check_name, subject, finding, destinations FROM findings) AS changed
     WHERE (known.check_name, known.subject) = (changed.check_name, changed.subject);
     FOR added IN
         SELECT check_name, jsonb_agg(subject) AS subjects
@@ -1157,7 +1277,7 @@ BEGIN
             INSERT INTO incidents (cause, why) SELECT check_name, advice FROM unnest(present) WHERE check_name = added.check_name LIMIT 1
             RETURNING id INTO joined;
         END IF;
-        INSERT INTO findings SELECT check_name, subject, finding, advice, joined FROM unnest(present) WHERE check_name = added.check_name
+        INSERT INTO findings SELECT check_name, subject, finding, advice, joined, destinations FROM unnest(present) WHERE check_name = added.check_name
         ON CONFLICT DO NOTHING;
         -- "Ends tomorrow" that turns into "has ended" is no reason for an all-clear.
         UPDATE incidents SET successor_id = joined, announced = jsonb_set(announced, '{subjects}', (announced -> 'subjects') || added.subjects)
@@ -1167,6 +1287,63 @@ END $$;
 COMMENT ON FUNCTION record_findings IS 'Makes these the findings on record. Each new one joins an incident of its check that is not announced yet.';
 REVOKE ALL ON FUNCTION record_findings FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION record_findings TO waybill_recovery;
+
+CREATE OR REPLACE FUNCTION answer_due_at(destination uuid, of_job uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (SELECT min(sent_at + period) FROM answer_waits(destination, of_job)
+            WHERE lacks_answer AND sent_at >= began_at);
+END $$;
+COMMENT ON FUNCTION answer_due_at IS 'When the first answer that a job still lacks is due. It is null if it lacks none.';
+REVOKE ALL ON FUNCTION answer_due_at FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION mark_overdue_answers() RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    destination uuid;
+    since timestamptz;
+    until timestamptz;
+BEGIN
+    SELECT destination_id, coalesce(overdue_noted_until, began_at) INTO destination, since FROM answer_folders
+    WHERE coalesce(overdue_noted_until, began_at) < statement_timestamp() - interval '1 day' AND NOT installation_is_held()
+    ORDER BY 2 LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    until := least(since + interval '7 days', statement_timestamp());
+    UPDATE quotes SET is_overdue = NULL WHERE kind = 'key' AND job_id = ANY (ARRAY(
+        SELECT job_id FROM (SELECT job_id FROM quotes WHERE destination_id = destination AND is_overdue
+                            AND until = statement_timestamp() ORDER BY authorized_at DESC LIMIT 5000) AS marked
+        WHERE answer_due_at(destination, job_id) IS NULL));
+    UPDATE quotes SET is_overdue = true WHERE kind = 'key' AND job_id = ANY (ARRAY(
+        SELECT job FROM answer_waits(destination, NULL, since, until) WHERE lacks_answer AND sent_at >= began_at));
+    UPDATE answer_folders SET overdue_noted_until = until WHERE destination_id = destination;
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION mark_overdue_answers IS
+    'Brings the marks of one destination forward by up to a week. It returns false if all are less than a day old.';
+REVOKE ALL ON FUNCTION mark_overdue_answers FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION mark_overdue_answers TO waybill_recovery;
+
+CREATE OR REPLACE FUNCTION long_unanswered_files(destination uuid) RETURNS text[] LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    week_ago timestamptz := statement_timestamp() - interval '7 days';
+    -- Whoever retires a destination accepts the answers that were already more than a week overdue.
+    due_times tstzrange := tstzrange((
+        SELECT max(recorded_at) - interval '7 days' FROM audit
+        WHERE is_retired(destination) AND target = destination::text AND action = 'retire_destination'
+          AND recorded_at < statement_timestamp()), week_ago);
+BEGIN
+    RETURN ARRAY(
+        SELECT delivery_key
+        FROM (SELECT job_id FROM quotes WHERE destination_id = destination AND is_overdue AND authorized_at < week_ago
+              ORDER BY authorized_at DESC OFFSET 0) AS marked,
+             LATERAL (SELECT delivery_key FROM export_jobs
+                      WHERE id = job_id AND status = 'Completed' AND answer_due_at(destination, job_id) <@ due_times
+                      LIMIT 1) AS job
+        LIMIT 4);
+END $$;
+COMMENT ON FUNCTION long_unanswered_files IS 'The keys of the four newest files whose answer is more than a week overdue.';
+REVOKE ALL ON FUNCTION long_unanswered_files FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION delivery_state(tenant uuid, key text, OUT state text, OUT job uuid, OUT is_late boolean)
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -1620,6 +1797,7 @@ BEGIN
     plan := jsonb_build_object('known_until', backup, 'hosts', ARRAY(SELECT one FROM journals_since(backup) AS one ORDER BY place, state),
                                'unjournaled', ARRAY(SELECT unjournaled_publishes() ORDER BY 1));
     obstacles := return_deliveries();
+    PERFORM return_unfinished_releases();
     plan := plan || return_requests(person);
     WITH listed AS (SELECT * FROM jsonb_to_recordset(listings) AS file (destination uuid, name text, modified float8)),
     journaled AS (SELECT * FROM journaled_deliveries() WITH ORDINALITY),
@@ -1805,6 +1983,32 @@ END $$;
 COMMENT ON FUNCTION return_write_off IS 'Records the rows of a lost write-off as skipped, or undoes that as a person did, unless its ledger no longer exists.';
 REVOKE ALL ON FUNCTION return_write_off FROM PUBLIC;
 
+CREATE OR REPLACE FUNCTION return_unfinished_releases() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    rest record;
+BEGIN
+    FOR rest IN
+        WITH released AS (
+            SELECT one.key, holder.record_id, entry.actor, reason.given, is_withheld,
+                   bool_and(is_withheld) OVER (PARTITION BY entry.target, reason.given) AS can_be_repeated
+            FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS entry,
+                 jsonb_extract_path_text(entry.detail, 'reason') AS reason (given),
+                 journaled_rows(content -> 'write_off') AS one, holder_of_row(one.key) AS holder,
+                 coalesce(holder.began_at < entry.recorded_at, false) AS is_withheld
+            WHERE part = 'request' AND entry.action = 'resend_rows' AND entry.recorded_at > last_acceptance())
+        SELECT record_id, actor, given, array_agg(DISTINCT key) AS keys FROM released
+        WHERE is_withheld AND NOT can_be_repeated AND withholds_rows(record_id) GROUP BY record_id, actor, given
+    LOOP
+        PERFORM release_rows(rest.record_id, rest.keys, rest.actor, rest.given);
+        -- The partner may have accepted these rows since, so they are not sent without a person.
+        UPDATE row_debts SET why = 'unsure' WHERE key = ANY (rest.keys);
+        PERFORM raise_debts(rest.record_id);
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION return_unfinished_releases IS
+    'Makes the remaining rows of a partly sent release owed again. Repeating the request would send the others twice.';
+REVOKE ALL ON FUNCTION return_unfinished_releases FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION standing_of_rows(keys uuid[]) RETURNS TABLE (place bigint, standing text, digest bigint, built_at timestamptz, job uuid)
 LANGUAGE plpgsql STABLE SET enable_hashjoin = on SET work_mem = '32MB' SET enable_seqscan = off AS $$
 BEGIN
@@ -1975,6 +2179,22 @@ END $$;
 COMMENT ON FUNCTION name_rows IS 'Stores the keys that a balance has found: of owed rows, and of refused rows that the partner names by a label.';
 REVOKE ALL ON FUNCTION name_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION name_rows TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION record_balance(destination uuid, queries text, said text, failed boolean, batches bigint[], not_run text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    -- Whatever the record had forgotten within this reach is an unsure debt now.
+    UPDATE row_records AS known SET checked_since = reached.horizon
+    FROM (SELECT record_id, max(horizon) AS horizon FROM row_batches WHERE id = ANY (batches) AND built_at IS NOT NULL GROUP BY record_id) AS reached
+    WHERE known.id = reached.record_id AND reached.horizon < checked_since AND NOT failed;
+    INSERT INTO row_balances AS last VALUES (destination, clock_timestamp() + interval '1 day', queries, clock_timestamp(), said, failed, not_run)
+    ON CONFLICT (destination_id) DO UPDATE
+    SET due_at = CASE WHEN failed THEN last.due_at ELSE excluded.due_at END, ended_at = excluded.ended_at, sentence = said, has_failed = failed,
+        why_incomplete = not_run;
+END $$;
+COMMENT ON FUNCTION record_balance IS 'Keeps the result of a destination''s balance.';
+REVOKE ALL ON FUNCTION record_balance FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION record_balance TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION was_released_whole(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -2574,6 +2794,79 @@ END $$;
 COMMENT ON FUNCTION begin_rows IS 'Takes back the rows that did not arrive, and begins a batch for each query in asked: for an attempt, or for a person''s skip. After Again, the caller repeats the call.';
 REVOKE ALL ON FUNCTION begin_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION begin_rows TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION take_rows(named bigint, first integer, keys uuid[], digests bigint[]) RETURNS integer[]
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own row_batches;
+    offered integer[];
+    passed uuid[];
+    holders bigint[];
+    deferred integer := 0;
+    taken integer[];
+    owed integer[];
+    is_in_debt boolean;
+    takes_all_new boolean;
+BEGIN
+    -- finish_rows commits durably, and notices if a crash has lost one of these commits.
+    PERFORM set_config('synchronous_commit', 'off', true);
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    SELECT * INTO own FROM row_batches WHERE id = named AND is_open AND built_at IS NULL AND rows_read = first;
+    IF NOT FOUND THEN
+        RETURN NULL;
+    END IF;
+    is_in_debt := EXISTS (SELECT FROM row_batches WHERE record_id = own.record_id AND has_debts);
+    takes_all_new := own.repeats IS NULL AND own.max_rows IS NULL
+                     AND NOT (is_in_debt AND EXISTS (
+                         SELECT FROM row_batches AS origin WHERE record_id = own.record_id AND has_debts
+                           AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person
+                                                             AND why IN ('held', 'late', 'unsure') LIMIT 1)));
+    PERFORM compare_with_earlier_files(own, keys) WHERE own.counts_debts AND own.repeats IS NULL;
+    -- Many rows that all seem new are first tried as a whole, which takes a third less time.
+    IF takes_all_new AND cardinality(keys) >= 1024 AND NOT EXISTS (SELECT FROM sample_of_rows(keys)) THEN
+        BEGIN
+            INSERT INTO row_entries (key, digest, batch_id, position)
+            SELECT key, digest, named, first + place - 1 FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place);
+            taken := ARRAY(SELECT generate_series(first, first + cardinality(keys) - 1));
+        EXCEPTION WHEN unique_violation THEN
+            taken := NULL;
+        END;
+    END IF;
+    IF taken IS NULL AND own.kind = 'file' AND own.send = 'once' AND takes_all_new THEN
+        WITH entry AS (
+            INSERT INTO row_entries (key, digest, batch_id, position)
+            SELECT key, digest, named, first + place - 1 FROM rows_to_offer(keys, digests, own.send)
+            ON CONFLICT DO NOTHING RETURNING position)
+        SELECT array_agg(position) INTO taken FROM entry;
+    ELSIF taken IS NULL THEN
+        -- Some rows may be taken from the batch that has them. Those entries make room first.
+        SELECT array_agg(place) FILTER (WHERE fits), array_agg(key) FILTER (WHERE fits AND holder IS NOT NULL),
+               array_agg(DISTINCT holder) FILTER (WHERE fits AND holder IS NOT NULL), count(*) FILTER (WHERE verdict = 'defer'),
+               array_agg(place) FILTER (WHERE NOT fits)
+        INTO offered, passed, holders, deferred, owed
+        FROM (SELECT *, verdict = 'take' AND coalesce(own.rows_taken + count(*) FILTER (WHERE verdict = 'take') OVER (ORDER BY place) <= own.max_rows, true) AS fits
+              FROM verdicts_on_offer(own, keys, digests) WHERE verdict IS NOT NULL) AS judged;
+        PERFORM add_debts(own, array_agg(keys[place]), array_agg(digests[place]), 'due', true) FROM unnest(owed) AS place HAVING count(*) > 0;
+        UPDATE row_entries SET is_current = false WHERE key = ANY (passed) AND is_current;
+        UPDATE row_batches SET was_passed = true WHERE id = ANY (holders) AND NOT was_passed;
+        WITH entry AS (
+            INSERT INTO row_entries (key, digest, batch_id, position)
+            SELECT one.key, one.digest, named, first + place - 1
+            FROM unnest(ARRAY(SELECT keys[place] FROM unnest(offered) AS place), ARRAY(SELECT digests[place] FROM unnest(offered) AS place), offered)
+                AS one (key, digest, place)
+            ON CONFLICT DO NOTHING RETURNING position)
+        SELECT array_agg(position) INTO taken FROM entry;
+    END IF;
+    PERFORM see_debts(own, keys, digests) WHERE is_in_debt;
+    UPDATE row_batches
+    SET rows_read = rows_read + cardinality(keys), rows_taken = rows_taken + coalesce(cardinality(taken), 0), rows_deferred = rows_deferred + deferred,
+        rows_left = rows_left + coalesce(cardinality(owed), 0) - deferred
+    WHERE id = named;
+    RETURN coalesce(taken, '{}');
+END $$;
+COMMENT ON FUNCTION take_rows IS 'Offers the next rows of a query to a batch, and returns the positions of those that it has taken. Null if the batch takes no more.';
+REVOKE ALL ON FUNCTION take_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION take_rows TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION finish_rows(named bigint, read integer, is_whole boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

@@ -1,0 +1,125 @@
+//! Collects the facts about destinations, and puts each condition that does not hold into words.
+
+use std::collections::HashMap;
+
+use uuid::Uuid;
+use waybill_rules::status::{Balance, DestinationFacts, OwedRows, PlannedRuns, RemovedSchedule, Violation};
+use waybill_store::health::Concern;
+use waybill_store::owed::conditions::{self, StoredFacts};
+use waybill_store::owed::findings::Acknowledgment;
+use waybill_store::schedules::ScheduleState;
+use waybill_store::{Pool, StoreError};
+
+use crate::doctor::concerns::is_snoozed;
+use crate::schedules;
+use crate::words::at;
+
+/// The most files that the item about old overdue answers names.
+const NAMED_FILES: usize = 3;
+
+/// The conditions that do not hold at these destinations, without those that are `snoozed`.
+pub(crate) async fn concerns(
+    pool: &Pool,
+    tenants: Option<&[Uuid]>,
+    destinations: Option<&[Uuid]>,
+    snoozed: &[Acknowledgment],
+) -> Result<Vec<Concern>, StoreError> {
+    // The schedules come first, so that no run is seen without its job.
+    let only_tenant = if let Some([only]) = tenants { Some(*only) } else { None };
+    let all_schedules = waybill_store::schedules::list(pool, only_tenant).await?;
+    let schedules_of: HashMap<_, _> =
+        schedules::by_destination(&all_schedules).filter_map(|own| Some((own.first()?.destination, own))).collect();
+    let mut all = Vec::new();
+    for stored in conditions::read(pool, tenants, destinations).await? {
+        let own_schedules = schedules_of.get(&stored.id).copied().unwrap_or_default();
+        // What a retired destination still owes is the concern `retired_owes`.
+        let violations = if stored.is_retired { Vec::new() } else { facts(&stored, own_schedules).violations() };
+        let own = violations.into_iter().map(|one| in_words(&stored, one)).chain(unanswered(&stored));
+        all.extend(own.filter(|one| !is_snoozed(one, stored.tenant_name.as_deref(), snoozed)));
+    }
+    Ok(all)
+}
+
+fn facts(stored: &StoredFacts, own_schedules: &[ScheduleState]) -> DestinationFacts {
+    let next_run = |state: &ScheduleState| state.position().coming_runs(&state.schedule).next();
+    let planned = own_schedules.iter().filter(|state| !state.removed).map(|state| PlannedRuns {
+        scope: state.schedule.scope.clone(),
+        last: state.last,
+        next: next_run(state),
+    });
+    let removed = own_schedules.iter().filter_map(|state| {
+        let (_, end) = schedules::time_since_removal(state, own_schedules)?;
+        // A successor that begins later leaves a gap only if the queries select by the period.
+        let is_replaced = end != state.now && !state.parameters.iter().any(|name| name == "period_start");
+        Some(RemovedSchedule { name: state.schedule.name.clone(), first_missed_run: next_run(state)?, is_replaced })
+    });
+    let owed = stored.owed.iter().map(|rows| OwedRows {
+        query: rows.query.clone(),
+        scope: rows.scope.clone(),
+        since: rows.since.0,
+        is_found_by_balance: rows.is_found_by_balance,
+        has_job: rows.has_job,
+        expected_job: stored.expected.as_ref().and_then(|files| {
+            // The job of a file that was already awaited may have come before the rows were owed.
+            let next = files.next_after(rows.since.0)?;
+            Some(if next.counts_from <= rows.since.0 { files.next_after(next.due_at)?.due_at } else { next.due_at })
+        }),
+        backlogs: rows.backlogs.clone(),
+    });
+    DestinationFacts {
+        now: stored.now.0,
+        is_enabled: stored.is_enabled,
+        job_due_since: stored.job_due_since.map(|since| since.0),
+        schedules: planned.collect(),
+        removed_schedules: removed.collect(),
+        owed: owed.collect(),
+        balance: stored.balance.as_ref().map(|last| match &last.why_incomplete {
+            Some(why) => Balance::Incomplete(why.clone()),
+            None if last.can_start => Balance::AwaitedSince(last.awaited_since.0),
+            None => Balance::Blocked,
+        }),
+    }
+}
+
+/// A snooze applies to one text, so none of these has a figure that changes while the violation lasts.
+fn in_words(stored: &StoredFacts, violation: Violation) -> Concern {
+    let rows_of = |query: String| format!("owed rows of the query \"{query}\"");
+    let (kind, subject, why) = match violation {
+        Violation::DueWhileDisabled => ("disabled_owes", "its due work".to_owned(), None),
+        Violation::ScheduleRemoved { name, first_missed_run } => {
+            let why = format!("This schedule was removed, and has missed its run of {}.", at(first_missed_run));
+            ("schedule_stuck", name, Some(why))
+        }
+        Violation::RowsPassedOver { query } => {
+            ("rows_without_job", rows_of(query), Some("A scheduled run has not taken them.".to_owned()))
+        }
+        Violation::RowsWithoutJob { query } => ("rows_without_job", rows_of(query), None),
+        Violation::BacklogGrows { query } => ("rows_backlog", rows_of(query), None),
+        Violation::BalanceIncomplete { why } => ("balance_failed", "the balance".to_owned(), Some(why)),
+        Violation::BalanceOverdue => {
+            ("balance_failed", "the balance".to_owned(), Some("No host has run it for two days.".to_owned()))
+        }
+    };
+    concern(stored, kind, subject, why)
+}
+
+fn unanswered(stored: &StoredFacts) -> Option<Concern> {
+    let (named, older) = stored.unanswered.split_at(stored.unanswered.len().min(NAMED_FILES));
+    let older = if older.is_empty() { "" } else { " and older files" };
+    let why = format!("The answer to {}{older} is more than a week overdue.", named.join(", "));
+    (!named.is_empty()).then(|| concern(stored, "answer_overdue", "earlier files".to_owned(), Some(why)))
+}
+
+fn concern(stored: &StoredFacts, kind: &str, subject: String, why: Option<String>) -> Concern {
+    Concern {
+        kind: kind.to_owned(),
+        tenant: stored.tenant,
+        destination: stored.id,
+        destination_name: stored.name.clone(),
+        job: None,
+        subject,
+        why,
+        answer: None,
+        created_at: None,
+    }
+}

@@ -1,0 +1,169 @@
+//! Which conditions of a destination do not hold. They cover what a partner can lack although no delivery has failed.
+//!
+//! Time alone never ends a violation, and neither does disabling the destination.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use time::{Duration, OffsetDateTime};
+
+/// How long something may be due before it needs a person. It allows for a short maintenance or a corrected edit.
+const GRACE: Duration = Duration::HOUR;
+/// How long owed rows wait for a job if nothing says when one will come.
+const LONGEST_WAIT_FOR_A_JOB: Duration = Duration::days(2);
+/// The same for rows that a balance has found. Most of those are just new, and jobs may come weekly.
+const LONGEST_WAIT_AFTER_A_BALANCE: Duration = Duration::days(7);
+/// A balance runs daily, and may be a day late.
+const LONGEST_TIME_WITHOUT_BALANCE: Duration = Duration::days(2);
+
+#[derive(Debug, Clone)]
+pub struct DestinationFacts {
+    pub now: OffsetDateTime,
+    pub is_enabled: bool,
+    /// Since when its oldest queued job has been due. It is only needed for a disabled destination.
+    pub job_due_since: Option<OffsetDateTime>,
+    pub schedules: Vec<PlannedRuns>,
+    pub removed_schedules: Vec<RemovedSchedule>,
+    pub owed: Vec<OwedRows>,
+    /// `None` if no balance is configured, or if there is nothing to balance yet.
+    pub balance: Option<Balance>,
+}
+
+/// A schedule that is in force.
+#[derive(Debug, Clone)]
+pub struct PlannedRuns {
+    pub scope: BTreeMap<String, String>,
+    pub last: Option<OffsetDateTime>,
+    /// The first run that has no job yet. It may lie in the past.
+    pub next: Option<OffsetDateTime>,
+}
+
+/// A removed schedule whose remaining time no person has given up.
+#[derive(Debug, Clone)]
+pub struct RemovedSchedule {
+    pub name: String,
+    pub first_missed_run: OffsetDateTime,
+    /// Another schedule exports what this one would have.
+    pub is_replaced: bool,
+}
+
+/// The rows that wait for the next file of one query with one set of parameters.
+#[derive(Debug, Clone)]
+pub struct OwedRows {
+    pub query: String,
+    /// The parameters that select them, as far as those are known.
+    pub scope: BTreeMap<String, String>,
+    /// When they became owed, or a build last read them.
+    pub since: OffsetDateTime,
+    pub is_found_by_balance: bool,
+    /// A job with these parameters is due or running.
+    pub has_job: bool,
+    /// When another program is expected to create its first job after that.
+    pub expected_job: Option<OffsetDateTime>,
+    /// How many rows the last two files left over because of `max_rows`, the newest first.
+    pub backlogs: Vec<u32>,
+}
+
+#[derive(Debug, Clone)]
+pub enum Balance {
+    /// The last one failed or could not run a query, for this reason.
+    Incomplete(String),
+    /// None has ended since this time.
+    AwaitedSince(OffsetDateTime),
+    /// It cannot start, for a cause that needs a person anyway.
+    Blocked,
+}
+
+/// A condition that does not hold.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Violation {
+    /// Something is due, and waits because the destination is disabled.
+    DueWhileDisabled,
+    ScheduleRemoved {
+        name: String,
+        first_missed_run: OffsetDateTime,
+    },
+    /// A scheduled run has not taken the owed rows.
+    RowsPassedOver {
+        query: String,
+    },
+    /// No schedule takes the owed rows, and no job has come in time.
+    RowsWithoutJob {
+        query: String,
+    },
+    BacklogGrows {
+        query: String,
+    },
+    BalanceIncomplete {
+        why: String,
+    },
+    BalanceOverdue,
+}
+
+impl DestinationFacts {
+    /// All conditions hold if this is empty.
+    pub fn violations(&self) -> Vec<Violation> {
+        let mut all = Vec::from_iter(self.due_while_disabled());
+        let removed = self.removed_schedules.iter().filter_map(|one| self.of_removed_schedule(one));
+        let rows = self.owed.iter().filter_map(|rows| self.of_owed_rows(rows));
+        for violation in removed.chain(rows).chain(self.of_balance()) {
+            if !all.contains(&violation) {
+                all.push(violation);
+            }
+        }
+        all
+    }
+
+    fn is_overdue(&self, due: OffsetDateTime) -> bool {
+        self.now - due > GRACE
+    }
+
+    fn due_while_disabled(&self) -> Option<Violation> {
+        let mut due = self.schedules.iter().filter_map(|runs| runs.next).chain(self.job_due_since);
+        (!self.is_enabled && due.any(|due| self.is_overdue(due))).then_some(Violation::DueWhileDisabled)
+    }
+
+    fn of_removed_schedule(&self, removed: &RemovedSchedule) -> Option<Violation> {
+        let RemovedSchedule { name, first_missed_run, is_replaced } = removed.clone();
+        (!is_replaced && self.is_overdue(first_missed_run))
+            .then_some(Violation::ScheduleRemoved { name, first_missed_run })
+    }
+
+    fn of_owed_rows(&self, rows: &OwedRows) -> Option<Violation> {
+        let query = rows.query.clone();
+        if matches!(rows.backlogs[..], [latest, before] if before > 0 && latest >= before) {
+            return Some(Violation::BacklogGrows { query });
+        }
+        if rows.has_job {
+            return None;
+        }
+        let planned: Vec<_> = self.schedules.iter().filter(|runs| runs.will_select(rows)).collect();
+        let violation = if planned.is_empty() {
+            let longest = if rows.is_found_by_balance { LONGEST_WAIT_AFTER_A_BALANCE } else { LONGEST_WAIT_FOR_A_JOB };
+            let due = rows.expected_job.unwrap_or(rows.since + longest);
+            (self.now > due).then_some(Violation::RowsWithoutJob { query })?
+        } else {
+            planned.iter().any(|runs| runs.last > Some(rows.since)).then_some(Violation::RowsPassedOver { query })?
+        };
+        Some(if self.is_enabled { violation } else { Violation::DueWhileDisabled })
+    }
+
+    fn of_balance(&self) -> Option<Violation> {
+        match self.balance.as_ref()? {
+            Balance::Incomplete(why) => Some(Violation::BalanceIncomplete { why: why.clone() }),
+            Balance::AwaitedSince(since) if self.now - *since > LONGEST_TIME_WITHOUT_BALANCE => {
+                Some(if self.is_enabled { Violation::BalanceOverdue } else { Violation::DueWhileDisabled })
+            }
+            Balance::AwaitedSince(_) | Balance::Blocked => None,
+        }
+    }
+}
+
+impl PlannedRuns {
+    fn will_select(&self, rows: &OwedRows) -> bool {
+        self.next.is_some()
+            && self.scope.iter().all(|(name, value)| rows.scope.get(name).is_none_or(|own| own == value))
+    }
+}

@@ -1,0 +1,74 @@
+//! The facts about a destination's conditions.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use sqlx::types::Json;
+use uuid::Uuid;
+use waybill_rules::expected::ExpectedFiles;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+use crate::database::timestamp::Timestamp;
+
+/// The stored part of [`waybill_rules::status::DestinationFacts`], which describes the fields that the two share.
+#[derive(Debug, Deserialize)]
+pub struct StoredFacts {
+    pub id: Uuid,
+    pub name: String,
+    pub tenant: Uuid,
+    /// `None` if the installation has only one tenant.
+    pub tenant_name: Option<String>,
+    pub now: Timestamp,
+    pub is_enabled: bool,
+    pub is_retired: bool,
+    pub job_due_since: Option<Timestamp>,
+    pub expected: Option<ExpectedFiles>,
+    pub owed: Vec<WaitingRows>,
+    pub balance: Option<LastBalance>,
+    /// The keys of the four newest files whose answer is more than a week overdue.
+    pub unanswered: Vec<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct WaitingRows {
+    pub query: String,
+    pub scope: BTreeMap<String, String>,
+    pub since: Timestamp,
+    pub is_found_by_balance: bool,
+    pub has_job: bool,
+    pub backlogs: Vec<u32>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct LastBalance {
+    pub why_incomplete: Option<String>,
+    /// A worker is running, and neither a restore nor a question about the ledger holds the next one back.
+    pub can_start: bool,
+    pub awaited_since: Timestamp,
+}
+
+/// Reads the facts of some tenants and destinations, or of all.
+pub async fn read(
+    pool: &Pool,
+    tenants: Option<&[Uuid]>,
+    destinations: Option<&[Uuid]>,
+) -> Result<Vec<StoredFacts>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::condition_facts
+           SELECT condition_facts($1, $2) AS "facts!: Json<StoredFacts>""#,
+        tenants,
+        destinations
+    );
+    Ok(run!(pool, "condition_facts", query.fetch_all)?.into_iter().map(|facts| facts.0).collect())
+}
+
+/// Does one step of marking the files whose answers are overdue. Returns false if there was nothing to do.
+pub async fn mark_overdue_answers(pool: &Pool) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::mark_overdue_answers
+           SELECT mark_overdue_answers() AS "has_moved!""#
+    );
+    run!(pool, "mark_overdue_answers", query.fetch_one)
+}

@@ -1,0 +1,109 @@
+//! `waybill status` is not green while the partner lacks something, even if no delivery has failed.
+
+use waybill_tests::installation::ROWS;
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{ApiHost, Process, SftpPartner};
+
+use super::{DESTINATIONS, add, edited, next_file, payments, with_margin};
+use crate::answers::{BY_FILE, read_answers};
+
+const GREEN: &str = "Nothing needs a person";
+/// Without this, the status reports that the tests' database runs without fsync.
+const SNOOZE_FSYNC: &str = "waybill doctor snooze database_settings --for 1d --reason tests";
+
+fn quiet(acme: SftpPartner) -> SftpPartner {
+    acme.frequent_checks();
+    acme.ok(SNOOZE_FSYNC);
+    acme
+}
+
+/// Lets time pass in the database, and returns a new host, whose own clock has stayed behind.
+async fn after(acme: &SftpPartner, host: Process, interval: &str) -> anyhow::Result<Process> {
+    host.stop();
+    acme.database.pass(interval).await?;
+    let host = acme.serve(&["acme"]).await?;
+    acme.until("waybill doctor", "against the database").await?;
+    acme.ok(&format!("{SNOOZE_FSYNC}; waybill doctor snooze clock --for 1d --reason tests"));
+    Ok(host)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_growing_backlog_rows_without_a_job_and_a_disabled_partner_need_a_person() -> anyhow::Result<()> {
+    let acme = quiet(with_margin("once", "max_rows = 1", "").await?);
+    let host = acme.host().await?;
+    assert_eq!(next_file(&acme, "a").await?, [1]);
+    acme.until("waybill status", GREEN).await?;
+    add(&acme, 3);
+    add(&acme, 4);
+    assert_eq!(next_file(&acme, "b").await?, [2]);
+    acme.run("waybill status").says(4, &["Backlog: acme", "max_rows"]);
+    assert_eq!(next_file(&acme, "c").await?, [3]);
+    acme.until("waybill status", GREEN).await?;
+
+    let _host = after(&acme, host, "3 days").await?;
+    acme.run("waybill status").says(4, &["Rows owed: acme"]);
+    acme.ok("waybill partner disable acme --reason maintenance");
+    acme.run("waybill status").says(4, &["Disabled: acme"]).omits(&["Rows owed"]);
+    acme.ok("waybill doctor snooze disabled_owes --for 1d --reason maintenance");
+    acme.until("waybill status", GREEN).await?;
+    acme.ok("waybill partner resume acme --reason over");
+    assert_eq!(next_file(&acme, "d").await?, [4]);
+    acme.until("waybill status", GREEN).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_lost_schedule_and_an_answer_that_never_comes_still_need_a_person_after_a_year() -> anyhow::Result<()> {
+    const SCHEDULE: &str = "[[destination.schedule]]\nname = 'yearly'\ncron = '0 0 1 1 *'";
+    waybill_tests::wait::clear_of_new_year().await;
+    let acme = quiet(with_margin("once", "", SCHEDULE).await?);
+    read_answers(&acme, "builtin = 'csv'\nname = 'out/*'", BY_FILE)?;
+    let host = acme.host().await?;
+    acme.ok("waybill answer fetch acme --wait");
+    acme.delivered("a").await?;
+    add(&acme, 3);
+    acme.delivered("b").await?;
+    let host = edited(&acme, host, SCHEDULE, "").await?;
+
+    let _host = after(&acme, host, "406 days").await?;
+    let status = acme.until("waybill status", "The answer to b, a is more than a week overdue").await?;
+    status.says(4, &["acme, yearly", "was removed"]);
+    acme.ok("waybill job give-up --destination acme --schedule yearly --reason 'no longer wanted'");
+    for key in ["a", "b"] {
+        acme.ok(&format!("waybill answer add --job {key} --result accepted --reason phoned"));
+    }
+    acme.until("waybill status", GREEN).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_balance_that_cannot_run_needs_a_person() -> anyhow::Result<()> {
+    let acme = quiet(payments(&[KEEPS], "once", "scope = ['period_start']\nbalance = '90d'").await?);
+    acme.edit(DESTINATIONS, "ORDER BY id", "WHERE at >= :period_start::timestamptz ORDER BY id");
+    let _host = acme.host().await?;
+    acme.becomes(&acme.create("a --scope period_start=2020-01-01T00:00:00Z"), "Completed").await?;
+    acme.ok("waybill partner balance acme");
+    acme.run("waybill status").says(4, &["Not balanced: acme", "Use :delivered_until"]);
+    acme.ok("waybill doctor snooze balance_failed --for 300d --reason 'no row is ever late'");
+    acme.until("waybill status", GREEN).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_tenant_learns_of_its_refused_settings_and_of_jobs_that_wait_for_its_ledger() -> anyhow::Result<()> {
+    let acme = ApiHost::of(quiet(payments(&[KEEPS], "once", "").await?), "").await?;
+    acme.delivered("a").await?;
+    let tenant = acme.admin.get("/v1/tenants").at("/0/tenant");
+    let own = acme.client(&format!("own --role operator --tenant {tenant}"));
+    acme.ok(&format!("waybill partner add birch-bank --tenant birch --to . {ROWS} --no-check"));
+    acme.until("waybill destination list", "of birch").await?;
+    let other = acme.client("other --role operator --tenant birch");
+
+    acme.edit(DESTINATIONS, "row_key = ['id']", "row_kye = ['id']");
+    acme.until("waybill status", "row_kye").await?;
+    let findings = own.get("/v1/attention").is(200, &["acme: its changed settings are not in force"]);
+    assert!(!findings.text.contains("row_kye"), "{}", findings.text);
+    other.get("/v1/attention").is(200, &["\"findings\":[]"]);
+
+    acme.edit(DESTINATIONS, "row_kye = ['id']", "row_key = ['id', 'amount']");
+    acme.until("waybill partner list", "needs attention").await?;
+    assert_eq!(own.get("/v1/destinations").at("/0/stands"), "needs attention");
+    Ok(())
+}

@@ -1,0 +1,87 @@
+-- The facts from which host/rules/src/status/ decides whether a destination's conditions hold.
+
+CREATE FUNCTION rows_awaiting_file(destination uuid) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        WITH waiting AS (
+            SELECT known.id AS ledger, query, batch.scope_digest, batch.kind = 'balance' AS is_found_by_balance,
+                   min(greatest(batch.began_at, batch.returned_at, seen.began_at, seen.returned_at,
+                                (SELECT max(recorded_at) FROM cancellation_requests
+                                 WHERE tenant_id = job.tenant_id AND job_id = job.id))) AS since
+            FROM row_records AS known
+            JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open OR held <> applied)
+            LEFT JOIN export_jobs AS job ON job.id = batch.job_id
+            -- A larger backlog is judged by whether it shrinks.
+            CROSS JOIN LATERAL (
+                SELECT min(seen_by) AS seen_by
+                FROM (SELECT seen_by FROM row_debts
+                      WHERE batch_id = batch.id AND NOT needs_person AND carried_by IS NULL LIMIT 1000) AS some_rows
+            ) AS due
+            LEFT JOIN row_batches AS seen ON seen.id = due.seen_by
+            WHERE known.destination_id = destination AND retired_at IS NULL AND known.send <> 'all'
+              AND CASE WHEN due.seen_by IS NULL AND isempty(returning_rows(batch)) THEN false
+                       -- A file that has failed needs a person itself.
+                       WHEN job.status IN ('Failed', 'Rejected')
+                           THEN (delivery_state(job.tenant_id, job.delivery_key)).state NOT IN ('failed', 'rejected')
+                       ELSE true END
+            GROUP BY known.id, batch.scope_digest, is_found_by_balance)
+        SELECT coalesce(jsonb_agg(jsonb_build_object(
+            'query', query, 'since', since, 'is_found_by_balance', is_found_by_balance, 'scope', selected.scope,
+            'has_job', EXISTS (
+                SELECT FROM export_jobs AS job
+                WHERE destination_id = destination AND status IN ('Queued', 'Running')
+                  AND coalesce(not_before <= statement_timestamp(), true)
+                  AND NOT EXISTS (SELECT FROM jsonb_each_text(selected.scope) WHERE value <> job.scope ->> key)),
+            'backlogs', coalesce(latest.backlogs, '{}'))), '[]')
+        FROM waiting, LATERAL (
+            SELECT array_agg(job_id ORDER BY id DESC) AS jobs,
+                   array_agg(CASE WHEN rows_taken >= max_rows THEN rows_left ELSE 0 END ORDER BY id DESC) AS backlogs
+            FROM (SELECT * FROM row_batches AS file
+                  WHERE record_id = ledger AND scope_digest = waiting.scope_digest AND kind = 'file'
+                    AND batch_has_arrived(file) ORDER BY id DESC LIMIT 2) AS files
+        ) AS latest, LATERAL (
+            SELECT coalesce(jsonb_object_agg(key, job.scope ->> key), '{}') AS scope
+            FROM export_jobs AS job, destination_versions AS version, unnest(parameters) AS key
+            WHERE job.id = latest.jobs[1] AND version.destination_id = destination AND in_force_since IS NOT NULL
+              AND key NOT IN ('period_start', 'period_end', 'delivered_until') AND job.scope ->> key IS NOT NULL
+        ) AS selected);
+END $$;
+COMMENT ON FUNCTION rows_awaiting_file IS
+    'For each query and scope with owed rows that the next file should take: since when they wait.';
+REVOKE ALL ON FUNCTION rows_awaiting_file FROM PUBLIC;
+
+CREATE FUNCTION condition_facts(tenants uuid[], wanted uuid[]) RETURNS SETOF jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
+DECLARE
+    has_several_tenants boolean := (SELECT count(DISTINCT coalesce(tenant_name, tenant_id::text)) > 1 FROM destinations);
+    can_balance boolean := NOT installation_is_held() AND EXISTS (
+        SELECT FROM hosts
+        WHERE 'worker' = ANY (roles) AND stopped_at IS NULL AND seen_at > statement_timestamp() - interval '30 seconds');
+BEGIN
+    RETURN QUERY
+    SELECT jsonb_build_object(
+        'id', id, 'name', name, 'tenant', tenant_id, 'now', statement_timestamp(),
+        'tenant_name', CASE WHEN has_several_tenants THEN coalesce(tenant_name, tenant_id::text) END,
+        'is_enabled', enabled, 'is_retired', NOT enabled AND is_retired(id),
+        'job_due_since', (SELECT min(greatest(created_at, not_before)) FROM export_jobs
+                          WHERE NOT enabled AND destination_id = one.id AND status = 'Queued'),
+        'expected', (SELECT definition FROM expected_files WHERE destination_id = one.id),
+        'owed', CASE WHEN rules ? 'rows' THEN rows_awaiting_file(id) ELSE '[]' END,
+        'balance', (
+            SELECT jsonb_build_object(
+                'why_incomplete', why_incomplete, 'can_start', can_balance AND why_rows_wait(one.id) IS NULL,
+                'awaited_since', coalesce(ended_at, greatest(first.began_at, (
+                    SELECT max(in_force_since) FROM destination_versions WHERE destination_id = one.id))))
+            FROM row_records AS known
+            CROSS JOIN LATERAL (SELECT began_at FROM row_batches WHERE record_id = known.id ORDER BY id LIMIT 1) AS first
+            LEFT JOIN row_balances USING (destination_id)
+            WHERE destination_id = one.id AND retired_at IS NULL AND send <> 'all' AND rules -> 'rows' ? 'balance_seconds'
+            ORDER BY first.began_at LIMIT 1),
+        'unanswered', CASE WHEN rules ? 'answers' THEN long_unanswered_files(id) ELSE '{}' END)
+    FROM destinations AS one WHERE coalesce(tenant_id = ANY (tenants), true) AND coalesce(id = ANY (wanted), true)
+    ORDER BY name, id;
+END $$;
+COMMENT ON FUNCTION condition_facts IS 'The facts about each of these destinations. A null array stands for all.';
+REVOKE ALL ON FUNCTION condition_facts FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION condition_facts
+    TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
