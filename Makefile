@@ -128,6 +128,7 @@ lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@cargo fmt --all --check
 	@rustfmt --check --edition 2024 plugins/examples/*/*/src/lib.rs host/src/cli/plugin/template/rust/*.rs.txt host/postgres/no-roots/src/lib.rs
 	@shellcheck .ci/run .ci/cache .cargo/*.sh tests/*.sh tests/bench/*.sh tests/released/*.sh plugins/*.sh host/console/vendor/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
+	@python3 tests/tools/sql_sources.py check
 	@promtool check rules deploy/alerts.yml
 	@promtool test rules tests/alerts.yml
 	@tests/setup.sh tools

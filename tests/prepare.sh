@@ -5,6 +5,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+python3 tests/tools/sql_sources.py check
 tests/setup.sh packages
 new=$(mktemp -d)
 trap 'rm -rf "$new"' EXIT

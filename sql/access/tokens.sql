@@ -1,6 +1,7 @@
 -- Each request is made in a proven name, and its outcome is recorded once.
 
-CREATE FUNCTION use_token(digest bytea) RETURNS TABLE (id uuid, name text, grants jsonb, valid boolean, proves_name boolean)
+CREATE FUNCTION use_token(digest bytea)
+RETURNS TABLE (id uuid, name text, grants jsonb, valid boolean, proves_name boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     token api_tokens;
@@ -19,13 +20,15 @@ BEGIN
     END IF;
     RETURN NEXT;
 END $$;
-COMMENT ON FUNCTION use_token IS 'Says whose token this is, and notes its use once a minute. Hosts without the API need it to guard their metrics.';
+COMMENT ON FUNCTION use_token IS
+    'Says whose token this is, and notes its use once a minute. Hosts without the API need it to guard their metrics.';
 REVOKE ALL ON FUNCTION use_token FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION use_token TO waybill_api, waybill_recovery, waybill_worker;
 
 CREATE FUNCTION issuers_of(token api_tokens) RETURNS text[] LANGUAGE sql IMMUTABLE
 RETURN coalesce(token.issuers, ARRAY[token.created_by]);
-COMMENT ON FUNCTION issuers_of IS 'Everyone who may have seen this token, or one with which it was obtained, when it was issued.';
+COMMENT ON FUNCTION issuers_of IS
+    'Everyone who may have seen this token, or one with which it was obtained, when it was issued.';
 
 CREATE FUNCTION finish_audit(entry bigint, result text) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -33,7 +36,8 @@ BEGIN
     UPDATE audit SET outcome = result WHERE id = entry AND origin IS NOT NULL AND outcome IS NULL;
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION finish_audit IS 'Adds the outcome to a request''s entry, once. No login can change an entry otherwise.';
+COMMENT ON FUNCTION finish_audit IS
+    'Adds the outcome to a request''s entry, once. No login can change an entry otherwise.';
 REVOKE ALL ON FUNCTION finish_audit FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION finish_audit TO waybill_api, waybill_corrector, waybill_worker;
 
@@ -46,7 +50,9 @@ BEGIN
     domain := nullif(trim(split_part(spelt, '@', 2)), '');
     person := regexp_replace(split_part(spelt, '@', 1), '^.*\\|(?<=.)\+.*$|[[:space:]._-]', '', 'g');
 END $$;
-COMMENT ON FUNCTION plain_name IS 'A person''s name without case, blanks, dots, hyphens, underscores, a leading DOMAIN\ and a +tag, and its mail domain.';
+COMMENT ON FUNCTION plain_name IS
+    'A person''s name without case, blanks, dots, hyphens, underscores, a leading DOMAIN\ and a +tag, and its mail '
+    'domain.';
 
 CREATE FUNCTION is_same_person(one text, other text) RETURNS boolean LANGUAGE sql STABLE
 RETURN (SELECT first.person = second.person AND coalesce(first.domain = second.domain, true)

@@ -1,4 +1,4 @@
--- A person hands in an answer, or records what one says. From then on it is an answer like any other, with that person's name.
+-- An answer that a person hands in or records counts like any other, and carries that person's name.
 
 CREATE FUNCTION hand_in_answer(given answers, OUT outcome text, OUT answer uuid)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -10,17 +10,29 @@ COMMENT ON FUNCTION hand_in_answer IS 'Adds a file, and has a host read it.';
 REVOKE ALL ON FUNCTION hand_in_answer FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION hand_in_answer TO waybill_corrector;
 
-CREATE FUNCTION answered_query(of_job uuid) RETURNS text LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION answered_query(of_job uuid) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    RETURN (SELECT known.query FROM export_jobs AS job JOIN destinations ON destinations.id = job.destination_id, rows_carried_by(job)
-            JOIN row_batches AS batch ON batch.id = batch_id JOIN row_records AS known ON known.id = batch.record_id
-            WHERE job.id = of_job AND known.retired_at IS NULL ORDER BY known.query = rules #>> '{answers,query}' DESC, known.id LIMIT 1);
+    RETURN (
+        SELECT known.query
+        FROM export_jobs AS job
+        JOIN destinations ON destinations.id = job.destination_id, rows_carried_by(job)
+        JOIN row_batches AS batch ON batch.id = batch_id
+        JOIN row_records AS known ON known.id = batch.record_id
+        WHERE job.id = of_job AND known.retired_at IS NULL
+        ORDER BY known.query = rules #>> '{answers,query}' DESC, known.id LIMIT 1
+    );
 END $$;
-COMMENT ON FUNCTION answered_query IS 'The query by whose row_key a person names the rows of a job''s file. Of several, it is the one that the partner quotes.';
+COMMENT ON FUNCTION answered_query IS
+    'The query by whose row_key a person names the rows of a job''s file. Of several, it is the one that the partner '
+    'quotes.';
 REVOKE ALL ON FUNCTION answered_query FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION answered_query TO waybill_corrector;
 
-CREATE FUNCTION record_answer(given answers, of_job uuid, said text, their_reason text, refused jsonb, OUT outcome text, OUT answer uuid, OUT stranger uuid)
+CREATE FUNCTION record_answer(
+    given answers, of_job uuid, said text, their_reason text, refused jsonb, OUT outcome text, OUT answer uuid,
+    OUT stranger uuid
+)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job AND destination_id = given.destination_id);
@@ -33,10 +45,15 @@ BEGIN
         RETURN;
     ELSIF refused <> '[]' THEN
         -- An answer is final, so a mistyped key must not get in.
-        stranger := (SELECT digest FROM jsonb_to_recordset(refused) AS named (digest uuid)
-                     EXCEPT
-                     SELECT entry.key FROM rows_carried_by(job) AS one
-                     JOIN row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions LIMIT 1);
+        stranger := (
+            SELECT digest
+            FROM jsonb_to_recordset(refused) AS named (digest uuid)
+            EXCEPT
+            SELECT entry.key
+            FROM rows_carried_by(job) AS one
+            JOIN row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
+            LIMIT 1
+        );
     END IF;
     IF stranger IS NOT NULL THEN
         outcome := 'NotInFile';
@@ -46,24 +63,45 @@ BEGIN
     IF outcome <> 'Added' THEN
         RETURN;
     END IF;
-    INSERT INTO answer_parts (answer_id, number, grouped_by, job_id, tied_by, decided_by, decided_because, file_result, file_code, file_reason, named_rows, refusals)
-    VALUES (answer, 1, 'person', of_job, 'person', given.added_by, given.added_because, said, CASE WHEN said IS NOT NULL THEN word END,
-            CASE WHEN refused = '[]' THEN their_reason END, jsonb_array_length(refused), jsonb_array_length(refused))
-    RETURNING id INTO part;
+    INSERT INTO answer_parts (
+        answer_id, number, grouped_by, job_id, tied_by, decided_by, decided_because, file_result, file_code,
+        file_reason, named_rows, refusals
+    )
+    VALUES (
+        answer, 1, 'person', of_job, 'person', given.added_by, given.added_because, said,
+        CASE WHEN said IS NOT NULL THEN word END, CASE WHEN refused = '[]' THEN their_reason END,
+        jsonb_array_length(refused), jsonb_array_length(refused)
+    )
+    RETURNING id
+    INTO part;
     INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason)
-    SELECT part, row_number() OVER (), false, digest, 'refused', word, words, their_reason FROM jsonb_to_recordset(refused) AS named (digest uuid, words text[]);
-    UPDATE answers SET read_at = clock_timestamp(), outcome = 'read',
-                       rules = jsonb_build_object('query', answered_query(of_job), 'accepts_unnamed_rows', false, 'keep_seconds', 90 * 86400)
-                           || (SELECT CASE WHEN said IS NULL AND own.rules @? '$.answers.**.reads_returns' THEN jsonb '{"reads_returns": true}' ELSE '{}' END
-                               FROM destinations AS own WHERE own.id = job.destination_id)
+    SELECT part, row_number() OVER (), false, digest, 'refused', word, words, their_reason
+    FROM jsonb_to_recordset(refused) AS named (digest uuid, words text[]);
+    UPDATE answers
+    SET read_at = clock_timestamp(), outcome = 'read',
+        rules = jsonb_build_object(
+            'query', answered_query(of_job),
+            'accepts_unnamed_rows', false,
+            'keep_seconds', 90 * 86400
+        ) || (
+            SELECT CASE
+                WHEN said IS NULL AND own.rules @? '$.answers.**.reads_returns' THEN jsonb '{"reads_returns": true}'
+                ELSE '{}'
+            END
+            FROM destinations AS own
+            WHERE own.id = job.destination_id
+        )
     WHERE id = answer;
     PERFORM settle_answer(answer);
 END $$;
-COMMENT ON FUNCTION record_answer IS 'Adds a person''s statement of the file''s result and its refused rows, and lets it count. The destination needs no reader.';
+COMMENT ON FUNCTION record_answer IS
+    'Adds a person''s statement of the file''s result and its refused rows, and lets it count. The destination needs '
+    'no reader.';
 REVOKE ALL ON FUNCTION record_answer FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION record_answer TO waybill_corrector;
 
-CREATE FUNCTION insert_added_answer(given answers, stated_of text, OUT result text, OUT answer uuid) LANGUAGE plpgsql AS $$
+CREATE FUNCTION insert_added_answer(given answers, stated_of text, OUT result text, OUT answer uuid)
+LANGUAGE plpgsql AS $$
 DECLARE
     content public.uploads := (SELECT one FROM public.uploads AS one WHERE id = given.upload_id);
     original public.answers;
@@ -73,9 +111,20 @@ BEGIN
     SELECT * INTO original FROM public.answers WHERE id = given.stands_for AND destination_id = given.destination_id;
     given.stands_for := coalesce(original.stands_for, original.id);
     -- A file's name can quote its delivery, while a statement has its job in its content.
-    SELECT * INTO added FROM public.answers
-    WHERE destination_id = given.destination_id AND sha256 = content.sha256 AND (name = given.name OR stated_of IS NOT NULL) AND rereads IS NULL
-      AND (outcome = 'read' OR (dismissed_at IS NULL AND outcome IS DISTINCT FROM 'other_kind' AND coalesce(given.stands_for IN (id, coalesce(stands_for, id)), true)))
+    SELECT * INTO added
+    FROM public.answers
+    WHERE destination_id = given.destination_id
+      AND sha256 = content.sha256
+      AND (name = given.name OR stated_of IS NOT NULL)
+      AND rereads IS NULL
+      AND (
+          outcome = 'read'
+          OR (
+              dismissed_at IS NULL
+              AND outcome IS DISTINCT FROM 'other_kind'
+              AND coalesce(given.stands_for IN (id, coalesce(stands_for, id)), true)
+          )
+      )
     ORDER BY listed_at DESC LIMIT 1;
     IF public.installation_is_held() THEN
         result := 'Held';
@@ -86,52 +135,76 @@ BEGIN
         given.id := added.id;
         PERFORM public.dismiss_replaced_answers(given) WHERE added.outcome = 'read';
     ELSE
-        INSERT INTO public.answers (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, upload_id, bytes, sha256,
-                                    added_by, added_because, stands_for, about_job)
+        INSERT INTO public.answers (
+            id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, upload_id, bytes, sha256,
+            added_by, added_because, stands_for, about_job
+        )
         SELECT gen_random_uuid(), tenant_id, id, given.name, content.bytes, extract(epoch FROM clock_timestamp()) * 1e6,
                coalesce(original.listed_at, clock_timestamp()), content.id, content.bytes, content.sha256,
                given.added_by, given.added_because, given.stands_for, original.about_job
-        FROM public.destinations WHERE id = given.destination_id RETURNING * INTO added;
-        -- The hosts copy this entry to their journals. No host could fetch this answer again after a restore, whatever it says.
+        FROM public.destinations
+        WHERE id = given.destination_id
+        RETURNING * INTO added;
+        -- The hosts copy this entry to their journals.
+        -- No host could fetch this answer again after a restore, whatever it says.
         INSERT INTO public.audit (tenant_id, actor, action, target, detail)
-        VALUES (added.tenant_id, added.added_by, 'add_answer', added.id::text, jsonb_strip_nulls(to_jsonb(added) || jsonb_build_object('about', stated_of)));
+        VALUES (
+            added.tenant_id, added.added_by, 'add_answer', added.id::text,
+            jsonb_strip_nulls(to_jsonb(added) || jsonb_build_object('about', stated_of))
+        );
         SELECT 'Added', added.id INTO result, answer;
     END IF;
 END $$;
-COMMENT ON FUNCTION insert_added_answer IS 'Records an answer that a person adds, unless the destination has it already. stated_of is the delivery key of a statement.';
+COMMENT ON FUNCTION insert_added_answer IS
+    'Records an answer that a person adds, unless the destination has it already. stated_of is the delivery key of a '
+    'statement.';
 REVOKE ALL ON FUNCTION insert_added_answer FROM PUBLIC;
 
 CREATE FUNCTION has_unknown_age(answer answers) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN answer.added_by IS NOT NULL AND NOT EXISTS (SELECT FROM public.answers WHERE id = answer.stands_for AND added_by IS NULL);
+    RETURN answer.added_by IS NOT NULL
+        AND NOT EXISTS (SELECT FROM public.answers WHERE id = answer.stands_for AND added_by IS NULL);
 END $$;
-COMMENT ON FUNCTION has_unknown_age IS 'True if no host has seen the answer arrive. It may have lain in a mailbox while later files left.';
+COMMENT ON FUNCTION has_unknown_age IS
+    'True if no host has seen the answer arrive. It may have lain in a mailbox while later files left.';
 REVOKE ALL ON FUNCTION has_unknown_age FROM PUBLIC;
 
 CREATE FUNCTION dismiss_replaced_answers(added answers) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     -- A host may be trying to read one of them again.
-    UPDATE public.answers SET needs_person = false, dismissed_by = added.added_by, dismissed_at = clock_timestamp(),
-                              dismissed_because = format('The answer %s stands for it.', added.id)
-    WHERE destination_id = added.destination_id AND needs_person AND outcome IS DISTINCT FROM 'read' AND added.stands_for IN (id, stands_for);
+    UPDATE public.answers
+    SET needs_person = false, dismissed_by = added.added_by, dismissed_at = clock_timestamp(),
+        dismissed_because = format('The answer %s stands for it.', added.id)
+    WHERE destination_id = added.destination_id
+      AND needs_person
+      AND outcome IS DISTINCT FROM 'read'
+      AND added.stands_for IN (id, stands_for);
 END $$;
-COMMENT ON FUNCTION dismiss_replaced_answers IS 'Dismisses the unreadable answer that this one stands for, and the copies that did not mend it.';
+COMMENT ON FUNCTION dismiss_replaced_answers IS
+    'Dismisses the unreadable answer that this one stands for, and the copies that did not mend it.';
 REVOKE ALL ON FUNCTION dismiss_replaced_answers FROM PUBLIC;
 
-CREATE FUNCTION replace_unreadable_answer() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION replace_unreadable_answer() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     PERFORM dismiss_replaced_answers(NEW);
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION replace_unreadable_answer IS 'An unreadable answer needs a person until what stands for it has been read.';
+COMMENT ON FUNCTION replace_unreadable_answer IS
+    'An unreadable answer needs a person until what stands for it has been read.';
 
 CREATE TRIGGER replace_unreadable_answer AFTER UPDATE OF outcome ON answers FOR EACH ROW
     WHEN (NEW.stands_for IS NOT NULL AND NEW.outcome = 'read') EXECUTE FUNCTION replace_unreadable_answer();
 
-CREATE FUNCTION answers_added_by(of_job uuid) RETURNS text LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION answers_added_by(of_job uuid) RETURNS text
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    RETURN (SELECT string_agg(DISTINCT (SELECT added_by FROM answers WHERE id = answer_id), ' and ') FROM parts_of_job(of_job));
+    RETURN (
+        SELECT string_agg(DISTINCT (SELECT added_by FROM answers WHERE id = answer_id), ' and ')
+        FROM parts_of_job(of_job)
+    );
 END $$;
 COMMENT ON FUNCTION answers_added_by IS 'The people on whose word some of a job''s answers rest.';
 REVOKE ALL ON FUNCTION answers_added_by FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION answers_added_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+GRANT EXECUTE ON FUNCTION answers_added_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;

@@ -3,25 +3,40 @@
 CREATE FUNCTION notices_in_words(of_answer uuid) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
-        SELECT CASE count(*) WHEN 1 THEN 'a notice' ELSE to_char(count(*), 'FM999,999,999') || ' notices' END
-               || ' (' || left(string_agg(DISTINCT left(notice.code, 40), ', '), 100) || ')'
-               || CASE count(DISTINCT key) WHEN 0 THEN '' WHEN 1 THEN ' about the delivery ' || min(key)
-                                           ELSE ' about ' || count(DISTINCT key) || ' deliveries' END
+        SELECT CASE count(*) WHEN 1 THEN 'a notice' ELSE to_char(count(*), 'FM999,999,999') || ' notices' END || ' ('
+            || left(string_agg(DISTINCT left(notice.code, 40), ', '), 100) || ')'
+            || CASE count(DISTINCT key)
+                WHEN 0 THEN ''
+                WHEN 1 THEN ' about the delivery ' || min(key)
+                ELSE ' about ' || count(DISTINCT key) || ' deliveries'
+            END
         FROM public.answer_parts AS part,
              LATERAL (SELECT code FROM public.answer_notices WHERE part_id = part.id OFFSET 0) AS notice,
-             LATERAL (SELECT (SELECT delivery_key FROM public.export_jobs WHERE id = part.job_id) OFFSET 0) AS delivery (key)
-        WHERE part.answer_id = of_answer);
+             LATERAL (
+                 SELECT (SELECT delivery_key FROM public.export_jobs WHERE id = part.job_id) OFFSET 0
+             ) AS delivery (key)
+        WHERE part.answer_id = of_answer
+    );
 END $$;
-COMMENT ON FUNCTION notices_in_words IS 'What everybody may know of an answer''s notices. It is null if there are none.';
+COMMENT ON FUNCTION notices_in_words IS
+    'What everybody may know of an answer''s notices. It is null if there are none.';
 REVOKE ALL ON FUNCTION notices_in_words FROM PUBLIC;
 
 CREATE FUNCTION notices_about(of_job uuid, OUT total bigint, OUT open_answer uuid)
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    SELECT sum(own.count), (array_agg(answer_id ORDER BY listed_at) FILTER (WHERE (SELECT needs_person FROM answers WHERE id = answer_id)))[1]
+    SELECT sum(own.count),
+           (
+               array_agg(answer_id ORDER BY listed_at)
+                   FILTER (WHERE (SELECT needs_person FROM answers WHERE id = answer_id))
+           )[1]
     INTO total, open_answer
-    FROM parts_of_job(of_job), LATERAL (SELECT count(*) FROM answer_notices WHERE part_id = (part).id) AS own WHERE own.count > 0;
+    FROM parts_of_job(of_job), LATERAL (SELECT count(*) FROM answer_notices WHERE part_id = (part).id) AS own
+    WHERE own.count > 0;
 END $$;
-COMMENT ON FUNCTION notices_about IS 'Counts the notices about a job''s file and its rows, and names the first answer with one that nobody has dismissed.';
+COMMENT ON FUNCTION notices_about IS
+    'Counts the notices about a job''s file and its rows, and names the first answer with one that nobody has '
+    'dismissed.';
 REVOKE ALL ON FUNCTION notices_about FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION notices_about TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+GRANT EXECUTE ON FUNCTION notices_about TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;

@@ -1,17 +1,26 @@
 -- Before a file leaves, the words by which an answer can quote it are on record.
 
-CREATE FUNCTION is_answered(destination destinations) RETURNS boolean LANGUAGE sql IMMUTABLE
-    RETURN (destination).rules ? 'answers' OR coalesce(jsonb_typeof((destination).contract -> 'acknowledgment') = 'object', false);
+CREATE FUNCTION is_answered(destination destinations) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+RETURN (destination).rules ? 'answers'
+    OR coalesce(jsonb_typeof((destination).contract -> 'acknowledgment') = 'object', false);
 COMMENT ON FUNCTION is_answered IS 'True if the destination has a reader of answers, or acknowledgments.';
 
 CREATE FUNCTION reference_of(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN (SELECT reference FROM public.file_references
-            WHERE destination_id = job.destination_id
-              AND sha256 = coalesce(job.expected_file_sha256,
-                                    (SELECT sha256 FROM public.kept_files JOIN public.uploads ON uploads.id = upload_id WHERE job_id = job.id)));
+    RETURN (
+        SELECT reference
+        FROM public.file_references
+        WHERE destination_id = job.destination_id
+          AND sha256 = coalesce(
+              job.expected_file_sha256,
+              (SELECT sha256 FROM public.kept_files JOIN public.uploads ON uploads.id = upload_id WHERE job_id = job.id)
+          )
+    );
 END $$;
-COMMENT ON FUNCTION reference_of IS 'The word that the builder has reported for a job''s file, such as a message id. A kept file has it before it leaves.';
+COMMENT ON FUNCTION reference_of IS
+    'The word that the builder has reported for a job''s file, such as a message id. A kept file has it before it '
+    'leaves.';
 
 CREATE FUNCTION add_quotes(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -19,16 +28,38 @@ DECLARE
 BEGIN
     INSERT INTO public.quotes (job_id, kind, quote, destination_id, authorized_at)
     SELECT job.id, kind, quote, job.destination_id, job.delivery_authorized_at
-    FROM (VALUES
-        ('key', (SELECT coalesce(partner_key, delivery_key) FROM public.deliveries WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key)),
-        ('name', job.expected_file_name),
-        ('name', file_name),
-        ('stem', regexp_replace(file_name, '\.[^.]*$', '')),
-        -- An encrypted or compressed file has several extensions.
-        ('stem', regexp_replace(file_name, '(\.[A-Za-z][A-Za-z0-9]{0,4})+$', '')),
-        ('serial', coalesce((SELECT serial FROM public.kept_files WHERE job_id = job.id),
-                            (SELECT serial FROM public.turns WHERE original_job_id = coalesce(job.member_of, job.replaces_job_id, job.id)))::text),
-        ('reference', (SELECT reference FROM public.file_references WHERE destination_id = job.destination_id AND sha256 = job.expected_file_sha256))
+    FROM (
+        VALUES (
+            'key',
+            (
+                SELECT coalesce(partner_key, delivery_key)
+                FROM public.deliveries
+                WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
+            )
+        ),
+               ('name', job.expected_file_name), ('name', file_name),
+               ('stem', regexp_replace(file_name, '\.[^.]*$', '')),
+               -- An encrypted or compressed file has several extensions.
+               ('stem', regexp_replace(file_name, '(\.[A-Za-z][A-Za-z0-9]{0,4})+$', '')),
+               (
+                   'serial',
+                   coalesce(
+                       (SELECT serial FROM public.kept_files WHERE job_id = job.id),
+                       (
+                           SELECT serial
+                           FROM public.turns
+                           WHERE original_job_id = coalesce(job.member_of, job.replaces_job_id, job.id)
+                       )
+                   )::text
+               ),
+               (
+                   'reference',
+                   (
+                       SELECT reference
+                       FROM public.file_references
+                       WHERE destination_id = job.destination_id AND sha256 = job.expected_file_sha256
+                   )
+               )
     ) AS word (kind, quote)
     WHERE quote <> ''
     ON CONFLICT DO NOTHING;
@@ -39,10 +70,13 @@ REVOKE ALL ON FUNCTION add_quotes FROM PUBLIC;
 CREATE FUNCTION add_earlier_quotes(destination uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM public.add_quotes(job)
-    FROM (SELECT job FROM public.export_jobs AS job WHERE destination_id = destination ORDER BY created_at DESC LIMIT 1000) AS latest
+    FROM (
+        SELECT job FROM public.export_jobs AS job WHERE destination_id = destination ORDER BY created_at DESC LIMIT 1000
+    ) AS latest
     WHERE (job).delivery_authorized_at IS NOT NULL;
 END $$;
-COMMENT ON FUNCTION add_earlier_quotes IS 'Writes the quotes of a destination''s latest thousand jobs, whose answers may still come.';
+COMMENT ON FUNCTION add_earlier_quotes IS
+    'Writes the quotes of a destination''s latest thousand jobs, whose answers may still come.';
 REVOKE ALL ON FUNCTION add_earlier_quotes FROM PUBLIC;
 
 CREATE FUNCTION quote_job(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
@@ -52,7 +86,8 @@ END $$;
 COMMENT ON FUNCTION quote_job IS 'Writes a job''s quotes at cutoff 2.';
 REVOKE ALL ON FUNCTION quote_job FROM PUBLIC;
 
-CREATE FUNCTION quote_earlier_jobs() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION quote_earlier_jobs() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     IF is_answered(NEW) AND NOT is_answered(OLD) THEN
         PERFORM add_earlier_quotes(NEW.id);
@@ -61,15 +96,29 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION quote_earlier_jobs IS 'Lets answers name the jobs from before the destination had any.';
 
-CREATE TRIGGER quote_earlier_jobs AFTER UPDATE OF rules, contract ON destinations FOR EACH ROW EXECUTE FUNCTION quote_earlier_jobs();
+CREATE TRIGGER quote_earlier_jobs AFTER UPDATE OF rules, contract ON destinations
+FOR EACH ROW
+EXECUTE FUNCTION quote_earlier_jobs();
 
 CREATE FUNCTION delivery_quoted_by(destination uuid, words text[], digests uuid[]) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    RETURN (SELECT delivery_key FROM export_jobs WHERE destination_id = destination AND id = coalesce(
-        (SELECT job_id FROM quotes WHERE destination_id = destination AND quote = ANY (words) ORDER BY authorized_at DESC LIMIT 1),
-        (SELECT jobs[cardinality(jobs)] FROM jobs_with_rows(digests, 'infinity') LIMIT 1)));
+    RETURN (
+        SELECT delivery_key
+        FROM export_jobs
+        WHERE destination_id = destination
+          AND id = coalesce(
+              (
+                  SELECT job_id
+                  FROM quotes
+                  WHERE destination_id = destination AND quote = ANY (words)
+                  ORDER BY authorized_at DESC LIMIT 1
+              ),
+              (SELECT jobs[cardinality(jobs)] FROM jobs_with_rows(digests, 'infinity') LIMIT 1)
+          )
+    );
 END $$;
-COMMENT ON FUNCTION delivery_quoted_by IS 'The key of a delivery that one of these words names, or that had one of these rows.';
+COMMENT ON FUNCTION delivery_quoted_by IS
+    'The key of a delivery that one of these words names, or that had one of these rows.';
 REVOKE ALL ON FUNCTION delivery_quoted_by FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION delivery_quoted_by TO waybill_worker;

@@ -1,14 +1,18 @@
 -- Each reader of a destination awaits its own answers, within its own period.
 
 CREATE FUNCTION answer_readers_in(rules jsonb) RETURNS SETOF jsonb LANGUAGE sql IMMUTABLE ROWS 2 BEGIN ATOMIC
-    SELECT jsonb_array_elements(jsonb_build_array((rules -> 'answers') - 'others') || coalesce(rules #> '{answers,others}', '[]'))
+    SELECT jsonb_array_elements(
+        jsonb_build_array((rules -> 'answers') - 'others') || coalesce(rules #> '{answers,others}', '[]')
+    )
     WHERE rules ? 'answers';
 END;
 COMMENT ON FUNCTION answer_readers_in IS 'The rules of each reader in a destination''s rules, in their order.';
 
 CREATE FUNCTION reader_key(reader jsonb) RETURNS text LANGUAGE sql IMMUTABLE
     RETURN (reader ->> 'reader') || ' ' || (reader ->> 'name') || coalesce(' ' || (reader ->> 'twin'), '');
-COMMENT ON FUNCTION reader_key IS 'Tells a destination''s readers apart, whatever their order and their settings. It is null for what a person has stated.';
+COMMENT ON FUNCTION reader_key IS
+    'Tells a destination''s readers apart, whatever their order and their settings. It is null for what a person has '
+    'stated.';
 
 CREATE FUNCTION readers_in_force(destination uuid)
 RETURNS TABLE (keys text[], period interval, every interval, is_silent boolean, is_alone boolean, must_decide boolean,
@@ -17,16 +21,28 @@ LANGUAGE plpgsql STABLE ROWS 1 AS $$
 BEGIN
     RETURN QUERY
     SELECT public.reader_key(reader) || known.former_keys, make_interval(secs => (reader ->> 'period_seconds')::float8),
-           make_interval(secs => (reader ->> 'every_seconds')::float8), reader ? 'accepts_by_silence', count(*) OVER () = 1,
-           row_number() OVER (ORDER BY reader ? 'accepts_by_silence', reader -> 'period_seconds' DESC, place DESC) = 1, known.added_at,
-           coalesce(known.added_at, (SELECT folder.began_at FROM public.answer_folders AS folder WHERE destination_id = destination), statement_timestamp()),
+           make_interval(secs => (reader ->> 'every_seconds')::float8), reader ? 'accepts_by_silence',
+           count(*) OVER () = 1,
+           row_number() OVER (ORDER BY reader ? 'accepts_by_silence', reader -> 'period_seconds' DESC, place DESC) = 1,
+           known.added_at,
+           coalesce(
+               known.added_at,
+               (SELECT folder.began_at FROM public.answer_folders AS folder WHERE destination_id = destination),
+               statement_timestamp()
+           ),
            coalesce(known.silent_for, '{}')
-    FROM public.answer_readers_in((SELECT rules FROM public.destinations WHERE id = destination)) WITH ORDINALITY AS own (reader, place)
-    LEFT JOIN public.answer_readers AS known ON known.destination_id = destination AND known.key = public.reader_key(reader);
+    FROM public.answer_readers_in(
+        (SELECT rules FROM public.destinations WHERE id = destination)
+    ) WITH ORDINALITY AS own (reader, place)
+    LEFT JOIN public.answer_readers AS known
+        ON known.destination_id = destination AND known.key = public.reader_key(reader);
 END $$;
-COMMENT ON FUNCTION readers_in_force IS 'A destination''s readers, each with its present key first. Of those that expect an answer, the one with the longest period must bring a decision, and a receipt is enough for the others.';
+COMMENT ON FUNCTION readers_in_force IS
+    'A destination''s readers, each with its present key first. Of those that expect an answer, the one with the '
+    'longest period must bring a decision, and a receipt is enough for the others.';
 
-CREATE FUNCTION follow_readers() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION follow_readers() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     old_keys text[] := ARRAY(SELECT reader_key(one) FROM answer_readers_in(OLD.rules) AS one);
     new_keys text[] := ARRAY(SELECT reader_key(one) FROM answer_readers_in(NEW.rules) AS one);
@@ -40,77 +56,141 @@ BEGIN
         ORDER BY EXISTS (SELECT FROM unnest(gone) AS other WHERE other -> 'reader' = one -> 'reader') DESC
     LOOP
         -- A reader whose pattern or component is corrected stays the same reader.
-        former := (SELECT one FROM unnest(gone) AS one
-                   WHERE one -> 'reader' = arrived -> 'reader' OR one -> 'name' = arrived -> 'name' OR cardinality(new_keys) = 1
-                   ORDER BY one -> 'reader' = arrived -> 'reader' DESC LIMIT 1);
+        former := (
+            SELECT one
+            FROM unnest(gone) AS one
+            WHERE one -> 'reader' = arrived -> 'reader'
+               OR one -> 'name' = arrived -> 'name'
+               OR cardinality(new_keys) = 1
+            ORDER BY one -> 'reader' = arrived -> 'reader' DESC LIMIT 1
+        );
         gone := array_remove(gone, former);
         has_added := has_added OR former IS NULL;
         -- Its silence counts anew, because it may have looked at the wrong files.
         INSERT INTO answer_readers (destination_id, key, former_keys, added_at)
         SELECT NEW.id, reader_key(arrived), array_remove(reader_key(former) || known.former_keys, NULL),
                CASE WHEN former IS NULL THEN clock_timestamp() ELSE known.added_at END
-        FROM (SELECT) AS always LEFT JOIN answer_readers AS known ON known.destination_id = NEW.id AND known.key = reader_key(former)
+        FROM (SELECT) AS always
+        LEFT JOIN answer_readers AS known ON known.destination_id = NEW.id AND known.key = reader_key(former)
         ON CONFLICT DO NOTHING;
     END LOOP;
     DELETE FROM answer_readers WHERE destination_id = NEW.id AND key <> ALL (new_keys);
-    UPDATE answer_folders SET overdue_noted_until = NULL WHERE destination_id = NEW.id AND overdue_noted_until IS NOT NULL;
+    UPDATE answer_folders
+    SET overdue_noted_until = NULL
+    WHERE destination_id = NEW.id AND overdue_noted_until IS NOT NULL;
     -- A longer period takes back the silence that has counted too early.
-    UPDATE answer_readers SET silent_for = silent_for * tstzmultirange(tstzrange(NULL, clock_timestamp() - make_interval(secs => (one ->> 'period_seconds')::float8)))
-    FROM answer_readers_in(NEW.rules) AS one WHERE destination_id = NEW.id AND key = reader_key(one);
-    -- Unreadable answers that nobody has dismissed are read again after any change. Waybill itself dismisses only halves.
-    UPDATE answers SET read_at = NULL, outcome = NULL, reading = NULL
-    WHERE new_keys <> '{}' AND destination_id = NEW.id AND OLD.rules #> '{answers,digest}' IS DISTINCT FROM NEW.rules #> '{answers,digest}'
-      AND ((outcome = 'other_kind' AND cardinality(new_keys) > 1) OR (has_added AND outcome = 'unreadable' AND dismissed_by <> 'Waybill'))
-      AND id NOT IN (SELECT stands_for FROM answers WHERE destination_id = NEW.id AND outcome = 'read' AND stands_for IS NOT NULL)
+    UPDATE answer_readers
+    SET silent_for = silent_for * tstzmultirange(
+        tstzrange(NULL, clock_timestamp() - make_interval(secs => (one ->> 'period_seconds')::float8))
+    )
+    FROM answer_readers_in(NEW.rules) AS one
+    WHERE destination_id = NEW.id AND key = reader_key(one);
+    -- Unreadable answers that nobody has dismissed are read again after any change.
+    -- Waybill itself dismisses only halves.
+    UPDATE answers
+    SET read_at = NULL, outcome = NULL, reading = NULL
+    WHERE new_keys <> '{}'
+      AND destination_id = NEW.id
+      AND OLD.rules #> '{answers,digest}' IS DISTINCT FROM NEW.rules #> '{answers,digest}'
+      AND (
+          (outcome = 'other_kind' AND cardinality(new_keys) > 1)
+          OR (has_added AND outcome = 'unreadable' AND dismissed_by <> 'Waybill')
+      )
+      AND id NOT IN (
+          SELECT stands_for FROM answers WHERE destination_id = NEW.id AND outcome = 'read' AND stands_for IS NOT NULL
+      )
       AND EXISTS (SELECT FROM uploads WHERE uploads.id = upload_id AND removed_at IS NULL);
-    PERFORM queue_rereading(id) FROM answers
-    WHERE destination_id = NEW.id AND OLD.rules #> '{answers,digest}' IS DISTINCT FROM NEW.rules #> '{answers,digest}' AND new_keys <> '{}';
+    PERFORM queue_rereading(id)
+    FROM answers
+    WHERE destination_id = NEW.id
+      AND OLD.rules #> '{answers,digest}' IS DISTINCT FROM NEW.rules #> '{answers,digest}'
+      AND new_keys <> '{}';
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION follow_readers IS 'Notes when a reader was added, and has the kept answers read again after a change.';
+COMMENT ON FUNCTION follow_readers IS
+    'Notes when a reader was added, and has the kept answers read again after a change.';
 
 CREATE TRIGGER follow_readers AFTER UPDATE OF rules ON destinations FOR EACH ROW
     WHEN (OLD.rules -> 'answers' IS DISTINCT FROM NEW.rules -> 'answers') EXECUTE FUNCTION follow_readers();
 
-CREATE FUNCTION answer_waits(destination uuid, of_job uuid, ends_after timestamptz DEFAULT NULL, ends_before timestamptz DEFAULT 'infinity')
-RETURNS TABLE (job uuid, sent_at timestamptz, period interval, began_at timestamptz, is_silent boolean, silent_for tstzmultirange, lacks_answer boolean)
+CREATE FUNCTION answer_waits(
+    destination uuid, of_job uuid, ends_after timestamptz DEFAULT NULL, ends_before timestamptz DEFAULT 'infinity'
+) RETURNS TABLE (
+    job uuid, sent_at timestamptz, period interval, began_at timestamptz, is_silent boolean, silent_for tstzmultirange,
+    lacks_answer boolean
+)
 LANGUAGE plpgsql STABLE ROWS 2 SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 BEGIN
     RETURN QUERY
-    SELECT sent.id, sent.at, reader.period, reader.began_at, reader.is_silent, reader.silent_for, CASE
+    SELECT sent.id, sent.at, reader.period, reader.began_at, reader.is_silent, reader.silent_for,
+           CASE
                WHEN said.result = 'refused' OR sent.at < reader.added_at THEN false
                WHEN reader.is_silent THEN reader.must_decide AND (said.pending_rows > 0) IS TRUE
                WHEN reader.must_decide AND (said.result <> 'received' AND said.pending_rows = 0) IS NOT TRUE THEN true
-               ELSE NOT reader.is_alone AND NOT EXISTS (
-                   SELECT FROM answer_parts AS part
-                   WHERE part.job_id = sent.id
-                     AND (SELECT outcome = 'read' AND coalesce(reader_key(rules) = ANY (reader.keys), true) FROM answers WHERE id = part.answer_id)
-                     AND (NOT reader.must_decide OR file_result IS DISTINCT FROM 'received' OR named_rows > 0 OR counted_accepted > 0) OFFSET 0) END
+               ELSE NOT reader.is_alone
+                   AND NOT EXISTS (
+                       SELECT FROM answer_parts AS part
+                       WHERE part.job_id = sent.id
+                         AND (
+                             SELECT outcome = 'read' AND coalesce(reader_key(rules) = ANY (reader.keys), true)
+                             FROM answers
+                             WHERE id = part.answer_id
+                         )
+                         AND (
+                             NOT reader.must_decide
+                             OR file_result IS DISTINCT FROM 'received'
+                             OR named_rows > 0
+                             OR counted_accepted > 0
+                         )
+                       OFFSET 0
+                   )
+           END
     FROM readers_in_force(destination) AS reader
-    CROSS JOIN LATERAL (SELECT id, delivery_authorized_at FROM export_jobs WHERE id = of_job
-                        UNION ALL
-                        SELECT job_id, authorized_at FROM quotes
-                        WHERE of_job IS NULL AND destination_id = destination AND kind = 'key'
-                          AND authorized_at BETWEEN ends_after - reader.period AND ends_before - reader.period OFFSET 0) AS sent (id, at)
+    CROSS JOIN LATERAL (
+        SELECT id, delivery_authorized_at
+        FROM export_jobs
+        WHERE id = of_job
+        UNION ALL
+        SELECT job_id, authorized_at
+        FROM quotes
+        WHERE of_job IS NULL
+          AND destination_id = destination
+          AND kind = 'key'
+          AND authorized_at BETWEEN ends_after - reader.period AND ends_before - reader.period
+        OFFSET 0
+    ) AS sent (id, at)
     LEFT JOIN LATERAL (SELECT result, pending_rows FROM job_answers WHERE job_id = sent.id LIMIT 1) AS said ON true
     -- Nothing is awaited for a file whose period had ended before its destination got the reader.
     WHERE sent.at + reader.period > reader.began_at;
 END $$;
-COMMENT ON FUNCTION answer_waits IS 'Whether each reader still lacks an answer: to one job, or without that to each file whose period ends between these times.';
+COMMENT ON FUNCTION answer_waits IS
+    'Whether each reader still lacks an answer: to one job, or without that to each file whose period ends between '
+    'these times.';
 REVOKE ALL ON FUNCTION answer_waits FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION answer_waits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+GRANT EXECUTE ON FUNCTION answer_waits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE VIEW answer_troubles AS
-SELECT 'answer_needs_person' AS kind, destination_id, NULL::uuid AS job_id, name AS subject, id AS answer_id FROM answers WHERE needs_person
+SELECT 'answer_needs_person' AS kind, destination_id, NULL::uuid AS job_id, name AS subject, id AS answer_id
+FROM answers
+WHERE needs_person
 UNION ALL
 SELECT 'answers_not_fetched', destination_id, NULL, problem, NULL
-FROM answer_folders JOIN destinations ON destinations.id = destination_id WHERE problem IS NOT NULL AND rules ? 'answers'
+FROM answer_folders
+JOIN destinations ON destinations.id = destination_id
+WHERE problem IS NOT NULL AND rules ? 'answers'
 UNION ALL
 SELECT 'answer_overdue', destination_id, job_id, (SELECT delivery_key FROM export_jobs WHERE id = job_id), NULL
-FROM (SELECT DISTINCT id AS destination_id, job AS job_id
-      FROM destinations, answer_waits(id, NULL, statement_timestamp() - interval '7 days', statement_timestamp())
-      WHERE rules ? 'answers' AND lacks_answer AND sent_at >= began_at OFFSET 0) AS overdue
+FROM (
+    SELECT DISTINCT id AS destination_id, job AS job_id
+    FROM destinations, answer_waits(id, NULL, statement_timestamp() - interval '7 days', statement_timestamp())
+    WHERE rules ? 'answers' AND lacks_answer AND sent_at >= began_at
+    OFFSET 0
+) AS overdue
 WHERE (SELECT status FROM export_jobs WHERE id = job_id) = 'Completed';
-COMMENT ON VIEW answer_troubles IS 'Answers that need a person, folders whose answers cannot be fetched, and for a week the delivered files on which the partner has not decided within a reader''s period.';
-GRANT SELECT ON answer_troubles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+COMMENT ON VIEW answer_troubles IS
+    'Answers that need a person, folders whose answers cannot be fetched, and for a week the delivered files on which '
+    'the partner has not decided within a reader''s period.';
+GRANT SELECT ON answer_troubles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;

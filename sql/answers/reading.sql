@@ -1,6 +1,8 @@
 -- One host at a time fetches a partner's answers, and an answer counts only once it has been read to its end.
 
-CREATE FUNCTION claim_answer_folder(served uuid[], digests text[], new_token uuid, lease interval, OUT destination uuid, OUT was_requested boolean)
+CREATE FUNCTION claim_answer_folder(
+    served uuid[], digests text[], new_token uuid, lease interval, OUT destination uuid, OUT was_requested boolean
+)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     -- During a hold, the database may lack the job that an answer is about.
@@ -8,57 +10,120 @@ BEGIN
         RETURN;
     END IF;
     INSERT INTO answer_folders (destination_id)
-    SELECT id FROM destinations WHERE id = ANY (served) AND NOT EXISTS (SELECT FROM answer_folders WHERE destination_id = id) ON CONFLICT DO NOTHING;
-    SELECT folder.destination_id, coalesce(requested_at > tried_at, requested_at IS NOT NULL) INTO destination, was_requested
+    SELECT id
+    FROM destinations
+    WHERE id = ANY (served) AND NOT EXISTS (SELECT FROM answer_folders WHERE destination_id = id)
+    ON CONFLICT DO NOTHING;
+    SELECT folder.destination_id, coalesce(requested_at > tried_at, requested_at IS NOT NULL)
+    INTO destination, was_requested
     FROM unnest(served, digests) AS own (id, digest)
-    JOIN destinations ON destinations.id = own.id AND rules #>> '{answers,digest}' = own.digest
-                         AND (enabled OR is_retired(own.id) OR disabled_by_recovery(own.id) IS NOT NULL) AND attention_since IS NULL
+    JOIN destinations
+        ON destinations.id = own.id
+            AND rules #>> '{answers,digest}' = own.digest
+            AND (enabled OR is_retired(own.id) OR disabled_by_recovery(own.id) IS NOT NULL)
+            AND attention_since IS NULL
     JOIN answer_folders AS folder ON folder.destination_id = own.id
     WHERE coalesce(expires_at < clock_timestamp(), true)
-      AND (tried_at IS NULL OR requested_at > tried_at OR destinations.updated_at > tried_at
-           -- The reply to a commit is read at once.
-           OR EXISTS (SELECT FROM answers WHERE destination_id = own.id AND read_at IS NULL AND reading IS NULL AND about_job IS NOT NULL AND rereads IS NULL)
-           -- A round takes a session, so jobs get a turn before it goes on, however short `every_seconds` is.
-           OR CASE WHEN due_at > tried_at AND due_at < clock_timestamp()
-              THEN due_at < clock_timestamp() - interval '30 seconds'
-                   OR NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = own.id AND status = 'Queued')
+      AND (
+          tried_at IS NULL
+          OR requested_at > tried_at
+          OR destinations.updated_at > tried_at
+          -- The reply to a commit is read at once.
+          OR EXISTS (
+              SELECT FROM answers
+              WHERE destination_id = own.id
+                AND read_at IS NULL
+                AND reading IS NULL
+                AND about_job IS NOT NULL
+                AND rereads IS NULL
+          )
+          -- A round takes a session, so jobs get a turn before it goes on, however short `every_seconds` is.
+          OR CASE
+              WHEN due_at > tried_at AND due_at < clock_timestamp()
+                  THEN due_at < clock_timestamp() - interval '30 seconds'
+                      OR NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = own.id AND status = 'Queued')
               ELSE EXISTS (
                   SELECT FROM readers_in_force(own.id) AS reader
-                  WHERE tried_at < clock_timestamp() - reader.every AND (tried_at < clock_timestamp() - interval '1 hour' OR EXISTS (
-                      SELECT FROM quotes WHERE destination_id = own.id AND kind = 'key'
-                        -- Silence needs a listing after the period, which begins only with the publish.
-                        AND authorized_at > least(statement_timestamp() - period,
-                                                  CASE WHEN is_silent THEN coalesce(upper(silent_for), reader.began_at - period) - interval '10 minutes' END)))) END)
-    ORDER BY tried_at NULLS FIRST LIMIT 1 FOR UPDATE OF folder SKIP LOCKED;
-    UPDATE answer_folders SET token = new_token, expires_at = clock_timestamp() + lease, tried_at = clock_timestamp() WHERE destination_id = destination;
+                  WHERE tried_at < clock_timestamp() - reader.every
+                    AND (
+                        tried_at < clock_timestamp() - interval '1 hour'
+                        OR EXISTS (
+                            SELECT FROM quotes
+                            WHERE destination_id = own.id
+                              AND kind = 'key'
+                              -- Silence needs a listing after the period, which begins only with the publish.
+                              AND authorized_at > least(
+                                  statement_timestamp() - period,
+                                  CASE
+                                      WHEN is_silent
+                                          THEN coalesce(
+                                              upper(silent_for), reader.began_at - period
+                                          ) - interval '10 minutes'
+                                  END
+                              )
+                        )
+                    )
+              )
+          END
+      )
+    ORDER BY tried_at NULLS FIRST LIMIT 1
+    FOR UPDATE OF folder SKIP LOCKED;
+    UPDATE answer_folders
+    SET token = new_token, expires_at = clock_timestamp() + lease, tried_at = clock_timestamp()
+    WHERE destination_id = destination;
 END $$;
-COMMENT ON FUNCTION claim_answer_folder IS 'Begins a round at a destination whose rules in force are the caller''s. While no answer is expected, a round is due once an hour.';
+COMMENT ON FUNCTION claim_answer_folder IS
+    'Begins a round at a destination whose rules in force are the caller''s. While no answer is expected, a round is '
+    'due once an hour.';
 REVOKE ALL ON FUNCTION claim_answer_folder FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION claim_answer_folder TO waybill_worker;
 
-CREATE FUNCTION pass_over_old_answers(destination uuid, names text[], sizes bigint[], times bigint[]) RETURNS timestamptz
+CREATE FUNCTION pass_over_old_answers(destination uuid, names text[], sizes bigint[], times bigint[])
+RETURNS timestamptz
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    first_job timestamptz := (SELECT created_at FROM export_jobs WHERE destination_id = destination AND delivery_authorized_at IS NOT NULL ORDER BY created_at LIMIT 1);
+    first_job timestamptz := (
+        SELECT created_at
+        FROM export_jobs
+        WHERE destination_id = destination AND delivery_authorized_at IS NOT NULL
+        ORDER BY created_at LIMIT 1
+    );
 BEGIN
-    IF EXISTS (SELECT FROM answer_folders WHERE destination_id = destination
-                 AND (listed_at IS NULL OR listed_at < (SELECT max(added_at) FROM answer_readers WHERE destination_id = destination)))
-       AND NOT was_lost_since('-infinity') THEN
-        INSERT INTO answers (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, read_at, outcome,
-                             dismissed_by, dismissed_because, dismissed_at)
-        SELECT gen_random_uuid(), tenant_id, id, file.name, file.bytes, file.modified, clock_timestamp(), clock_timestamp(), 'other_kind',
-               'Waybill', 'It was there before our first file.', clock_timestamp()
+    IF EXISTS (
+        SELECT FROM answer_folders
+        WHERE destination_id = destination
+          AND (
+              listed_at IS NULL
+              OR listed_at < (SELECT max(added_at) FROM answer_readers WHERE destination_id = destination)
+          )
+    )
+    AND NOT was_lost_since('-infinity')
+    THEN
+        INSERT INTO answers (
+            id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, read_at, outcome,
+            dismissed_by, dismissed_because, dismissed_at
+        )
+        SELECT gen_random_uuid(), tenant_id, id, file.name, file.bytes, file.modified, clock_timestamp(),
+               clock_timestamp(), 'other_kind', 'Waybill', 'It was there before our first file.', clock_timestamp()
         FROM destinations, unnest(names, sizes, times) AS file (name, bytes, modified)
-        -- A server's clock may be wrong, and some servers give all files one early date. So only a backlog is judged by it.
+        -- A server's clock may be wrong, and some servers give all files one early date.
+        -- So only a backlog is judged by it.
         WHERE id = destination
-          AND (first_job IS NULL
-               OR (cardinality(names) > 100
-                   AND file.modified BETWEEN extract(epoch FROM date '2010-01-01') AND extract(epoch FROM first_job - interval '1 day')))
+          AND (
+              first_job IS NULL
+              OR (
+                  cardinality(names) > 100
+                  AND file.modified BETWEEN extract(epoch FROM date '2010-01-01')
+                      AND extract(epoch FROM first_job - interval '1 day')
+              )
+          )
         ON CONFLICT DO NOTHING;
     END IF;
     RETURN first_job;
 END $$;
-COMMENT ON FUNCTION pass_over_old_answers IS 'At a reader''s first listing, records the files that cannot be about a delivery of ours, so that they are never fetched. Returns when the first job that left was created.';
+COMMENT ON FUNCTION pass_over_old_answers IS
+    'At a reader''s first listing, records the files that cannot be about a delivery of ours, so that they are never '
+    'fetched. Returns when the first job that left was created.';
 REVOKE ALL ON FUNCTION pass_over_old_answers FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION pass_over_old_answers TO waybill_worker;
 
@@ -70,14 +135,16 @@ BEGIN
     ON CONFLICT (destination_id) DO UPDATE SET requested_at = excluded.requested_at;
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION request_answers IS 'Makes a round due, in which unreadable answers are read again. False if the destination has no reader.';
+COMMENT ON FUNCTION request_answers IS
+    'Makes a round due, in which unreadable answers are read again. False if the destination has no reader.';
 REVOKE ALL ON FUNCTION request_answers FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION request_answers TO waybill_api;
 
 CREATE FUNCTION begin_reading(of_answer uuid, token uuid, with_rules jsonb) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    UPDATE answers SET reading = token, rules = with_rules, reader = with_rules ->> 'reader', read_at = NULL, outcome = NULL
+    UPDATE answers
+    SET reading = token, rules = with_rules, reader = with_rules ->> 'reader', read_at = NULL, outcome = NULL
     WHERE id = of_answer AND coalesce(outcome, 'unreadable') = 'unreadable';
     IF FOUND THEN
         PERFORM forget_findings(of_answer);
@@ -85,13 +152,16 @@ BEGIN
     END IF;
     RETURN false;
 END $$;
-COMMENT ON FUNCTION begin_reading IS 'Begins to read an answer, and ends any other reading of it. One that has been read to its end is read again only through queue_rereading.';
+COMMENT ON FUNCTION begin_reading IS
+    'Begins to read an answer, and ends any other reading of it. One that has been read to its end is read again only '
+    'through queue_rereading.';
 REVOKE ALL ON FUNCTION begin_reading FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION begin_reading TO waybill_worker;
 
 CREATE FUNCTION forget_findings(of_answer uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    DELETE FROM public.answer_rows WHERE part_id = ANY (ARRAY(SELECT id FROM public.answer_parts WHERE answer_id = of_answer));
+    DELETE FROM public.answer_rows
+    WHERE part_id = ANY (ARRAY(SELECT id FROM public.answer_parts WHERE answer_id = of_answer));
     DELETE FROM public.answer_parts WHERE answer_id = of_answer;
 END $$;
 COMMENT ON FUNCTION forget_findings IS 'Removes the findings of a reading that did not come to its end.';
@@ -114,22 +184,43 @@ BEGIN
         RETURN false;
     END IF;
     kinds := ARRAY(SELECT jsonb_array_elements_text(answer.rules -> 'tie_by') WHERE answer.about_job IS NULL);
-    unquoted := ARRAY(SELECT digest FROM unnest(findings) WHERE 'rows' = ANY (kinds) AND quote IS NULL AND subject = 'row' AND fitting_jobs IS NULL);
+    unquoted := ARRAY(
+        SELECT digest
+        FROM unnest(findings)
+        WHERE 'rows' = ANY (kinds) AND quote IS NULL AND subject = 'row' AND fitting_jobs IS NULL
+    );
     SELECT jsonb_object_agg(digest, jobs::text) INTO carried
     FROM (SELECT * FROM jobs_with_rows(unquoted, answer.listed_at) WHERE NOT answer.rules ? 'quotes_labels'
           UNION ALL
           SELECT * FROM jobs_with_labels(unquoted) WHERE answer.rules ? 'quotes_labels') AS found;
     FOR named IN
-        SELECT quote, quoted_as, CASE WHEN quote IS NULL AND subject = 'row' AND 'rows' = ANY (kinds) AND answer.rules ->> 'query' IS NOT NULL
-                                      THEN coalesce(carried ->> digest::text, '{}') END AS jobs,
+        SELECT quote, quoted_as,
+               CASE
+                   WHEN quote IS NULL
+                       AND subject = 'row'
+                       AND 'rows' = ANY (kinds)
+                       AND answer.rules ->> 'query' IS NOT NULL
+                   THEN coalesce(carried ->> digest::text, '{}')
+               END AS jobs,
                fitting_jobs, tied_by, why_untied,
                -- A person decides on each doubtful return by itself.
-               CASE WHEN fitting_jobs = '{}' THEN why_untied ELSE coalesce(tied_by || ' of ' || fitting_jobs[1], why_untied || ' ' || number) END AS label,
+               CASE
+                   WHEN fitting_jobs = '{}' THEN why_untied
+                   ELSE coalesce(tied_by || ' of ' || fitting_jobs[1], why_untied || ' ' || number)
+               END AS label,
                array_agg(number) AS numbers
-        FROM unnest(findings) GROUP BY 1, 2, 3, 4, 5, 6, 7 ORDER BY min(number)
+        FROM unnest(findings)
+        GROUP BY 1, 2, 3, 4, 5, 6, 7
+        ORDER BY min(number)
     LOOP
-        found_part := CASE WHEN named.label IS NOT NULL THEN part_as_matched(of_answer, named.label, named.fitting_jobs, named.tied_by, named.why_untied)
-                           ELSE part_for(answer, named.quote, CASE WHEN named.quoted_as IS NULL THEN kinds ELSE ARRAY[named.quoted_as] END, named.jobs::uuid[]) END;
+        found_part := CASE
+            WHEN named.label IS NOT NULL
+                THEN part_as_matched(of_answer, named.label, named.fitting_jobs, named.tied_by, named.why_untied)
+            ELSE part_for(
+                answer, named.quote, CASE WHEN named.quoted_as IS NULL THEN kinds ELSE ARRAY[named.quoted_as] END,
+                named.jobs::uuid[]
+            )
+        END;
         FOREACH place IN ARRAY named.numbers LOOP
             part_of[place] := found_part;
         END LOOP;
@@ -137,56 +228,95 @@ BEGIN
     WITH finding AS MATERIALIZED (SELECT *, part_of[number] AS part_id FROM unnest(findings)),
     added AS (
         INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason, is_warning)
-        SELECT part_id, number, subject = 'group', digest, result, code, words, reason, is_warning FROM finding WHERE subject IN ('row', 'line', 'group')),
-    noticed AS (INSERT INTO answer_notices (part_id, number, code, reason) SELECT part_id, number, code, reason FROM finding WHERE is_notice),
+        SELECT part_id, number, subject = 'group', digest, result, code, words, reason, is_warning
+        FROM finding
+        WHERE subject IN ('row', 'line', 'group')
+    ),
+    noticed AS (
+        INSERT INTO answer_notices (part_id, number, code, reason)
+        SELECT part_id, number, code, reason
+        FROM finding
+        WHERE is_notice
+    ),
     worst AS (
-        SELECT DISTINCT ON (part_id) part_id, result, code, reason FROM finding WHERE subject = 'file' ORDER BY part_id, severity(result) DESC, number),
+        SELECT DISTINCT ON (part_id) part_id, result, code, reason
+        FROM finding
+        WHERE subject = 'file'
+        ORDER BY part_id, severity(result) DESC, number
+    ),
     summed AS (
         SELECT part_id, count(*) FILTER (WHERE subject IN ('row', 'line', 'group')) AS named_rows,
                count(*) FILTER (WHERE subject IN ('row', 'line', 'group') AND result = 'refused') AS refusals,
-               max(counted) FILTER (WHERE subject = 'total') AS total, sum(counted) FILTER (WHERE result = 'accepted') AS accepted,
-               sum(counted) FILTER (WHERE subject = 'count' AND result = 'received') AS pending, sum(counted) FILTER (WHERE result = 'refused') AS refused
-        FROM finding GROUP BY part_id)
+               max(counted) FILTER (WHERE subject = 'total') AS total,
+               sum(counted) FILTER (WHERE result = 'accepted') AS accepted,
+               sum(counted) FILTER (WHERE subject = 'count' AND result = 'received') AS pending,
+               sum(counted) FILTER (WHERE result = 'refused') AS refused
+        FROM finding
+        GROUP BY part_id
+    )
     UPDATE answer_parts AS part
     SET named_rows = part.named_rows + summed.named_rows, refusals = part.refusals + summed.refusals,
-        counted_rows = greatest(counted_rows, total), counted_accepted = coalesce(counted_accepted + accepted, counted_accepted, accepted),
+        counted_rows = greatest(counted_rows, total),
+        counted_accepted = coalesce(counted_accepted + accepted, counted_accepted, accepted),
         counted_pending = coalesce(counted_pending + pending, counted_pending, pending),
         counted_refused = coalesce(counted_refused + refused, counted_refused, refused),
         file_result = CASE WHEN severity(worst.result) > severity(file_result) THEN worst.result ELSE file_result END,
         file_code = CASE WHEN severity(worst.result) > severity(file_result) THEN worst.code ELSE file_code END,
         file_reason = CASE WHEN severity(worst.result) > severity(file_result) THEN worst.reason ELSE file_reason END
-    FROM summed LEFT JOIN worst USING (part_id) WHERE part.id = summed.part_id;
+    FROM summed
+    LEFT JOIN worst USING (part_id)
+    WHERE part.id = summed.part_id;
     RETURN true;
 END $$;
-COMMENT ON FUNCTION store_findings IS 'Sorts findings with consecutive numbers into the parts of an answer. False if another reading has begun.';
+COMMENT ON FUNCTION store_findings IS
+    'Sorts findings with consecutive numbers into the parts of an answer. False if another reading has begun.';
 REVOKE ALL ON FUNCTION store_findings FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION store_findings TO waybill_worker;
 
 CREATE FUNCTION end_report(of_answer uuid, token uuid) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    UPDATE answer_parts SET grouped_by = 'ended ' || number
-    WHERE answer_id = (SELECT id FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE)
+    UPDATE answer_parts
+    SET grouped_by = 'ended ' || number
+    WHERE answer_id = (
+        SELECT id FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE
+    )
       AND grouped_by NOT IN ('ended ' || number, 'unclear')
 $$;
-COMMENT ON FUNCTION end_report IS 'Lets the next report of an archive have parts of its own. In one part, counts would add up, and a refusal would hide an acceptance.';
+COMMENT ON FUNCTION end_report IS
+    'Lets the next report of an archive have parts of its own. In one part, counts would add up, and a refusal would '
+    'hide an acceptance.';
 REVOKE ALL ON FUNCTION end_report FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION end_report TO waybill_worker;
 
-CREATE FUNCTION finish_reading(of_answer uuid, token uuid, ended_as text, why text, digest bytea, signer text, decrypted boolean) RETURNS boolean
+CREATE FUNCTION finish_reading(
+    of_answer uuid, token uuid, ended_as text, why text, digest bytea, signer text, decrypted boolean
+) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     answer answers;
-    needed_person boolean := (SELECT needs_person AND problem IS NOT DISTINCT FROM why FROM answers WHERE id = of_answer);
+    needed_person boolean := (
+        SELECT needs_person AND problem IS NOT DISTINCT FROM why FROM answers WHERE id = of_answer
+    );
 BEGIN
-    UPDATE answers SET read_at = clock_timestamp(), outcome = ended_as, problem = why, reader_digest = digest, signed_by = signer, was_encrypted = decrypted
-    WHERE id = of_answer AND reading = token AND read_at IS NULL RETURNING * INTO answer;
+    UPDATE answers
+    SET read_at = clock_timestamp(), outcome = ended_as, problem = why, reader_digest = digest, signed_by = signer,
+        was_encrypted = decrypted
+    WHERE id = of_answer AND reading = token AND read_at IS NULL
+    RETURNING * INTO answer;
     IF NOT FOUND THEN
         RETURN false;
     ELSIF ended_as <> 'read' THEN
         PERFORM forget_findings(of_answer);
     END IF;
-    WITH doubted AS MATERIALIZED (SELECT id, doubt_about(answer, part) AS doubt FROM answer_parts AS part WHERE answer_id = of_answer AND job_id IS NOT NULL)
-    UPDATE answer_parts SET job_id = NULL, tied_by = NULL, why_untied = doubt FROM doubted WHERE answer_parts.id = doubted.id AND doubt IS NOT NULL;
+    WITH doubted AS MATERIALIZED (
+        SELECT id, doubt_about(answer, part) AS doubt
+        FROM answer_parts AS part
+        WHERE answer_id = of_answer AND job_id IS NOT NULL
+    )
+    UPDATE answer_parts
+    SET job_id = NULL, tied_by = NULL, why_untied = doubt
+    FROM doubted
+    WHERE answer_parts.id = doubted.id AND doubt IS NOT NULL;
     IF answer.rereads IS NULL THEN
         PERFORM settle_answer(of_answer);
     ELSE
@@ -194,10 +324,18 @@ BEGIN
         needed_person := NOT replace_reading(answer);
     END IF;
     -- The reader may have been changed during this reading.
-    PERFORM queue_rereading(of_answer) FROM destinations WHERE id = answer.destination_id AND rules #>> '{answers,digest}' <> answer.rules ->> 'digest';
-    UPDATE answers SET read_at = NULL, outcome = NULL, reading = NULL WHERE id = of_answer AND outcome = 'other_kind' AND FOUND;
-    PERFORM announce('answer.needs_person', tenant_id, destination_id, NULL, jsonb_build_object('answer', id, 'answer_name', name, 'outcome', outcome))
-    FROM answers WHERE id = of_answer AND needs_person AND NOT needed_person;
+    PERFORM queue_rereading(of_answer)
+    FROM destinations
+    WHERE id = answer.destination_id AND rules #>> '{answers,digest}' <> answer.rules ->> 'digest';
+    UPDATE answers
+    SET read_at = NULL, outcome = NULL, reading = NULL
+    WHERE id = of_answer AND outcome = 'other_kind' AND FOUND;
+    PERFORM announce(
+        'answer.needs_person', tenant_id, destination_id, NULL,
+        jsonb_build_object('answer', id, 'answer_name', name, 'outcome', outcome)
+    )
+    FROM answers
+    WHERE id = of_answer AND needs_person AND NOT needed_person;
     RETURN true;
 END $$;
 COMMENT ON FUNCTION finish_reading IS 'Ends a reading, so that its findings count. False if another reading has begun.';
@@ -206,43 +344,18 @@ GRANT EXECUTE ON FUNCTION finish_reading TO waybill_worker;
 
 CREATE FUNCTION retire_incomplete_answer(incomplete uuid, whole uuid) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT dismiss_answer(earlier.tenant_id, earlier.id, 'Waybill', 'The partner was still writing it, and the whole file has been read since.')
-    FROM answers AS earlier JOIN answers AS later USING (destination_id, name)
-    WHERE earlier.id = incomplete AND earlier.outcome = 'unreadable' AND later.id = whole AND later.outcome <> 'unreadable'
+    SELECT dismiss_answer(
+        earlier.tenant_id, earlier.id, 'Waybill',
+        'The partner was still writing it, and the whole file has been read since.'
+    )
+    FROM answers AS earlier
+    JOIN answers AS later USING (destination_id, name)
+    WHERE earlier.id = incomplete
+      AND earlier.outcome = 'unreadable'
+      AND later.id = whole
+      AND later.outcome <> 'unreadable'
 $$;
-COMMENT ON FUNCTION retire_incomplete_answer IS 'Dismisses an unreadable answer that the caller has found to be the beginning of a later one.';
+COMMENT ON FUNCTION retire_incomplete_answer IS
+    'Dismisses an unreadable answer that the caller has found to be the beginning of a later one.';
 REVOKE ALL ON FUNCTION retire_incomplete_answer FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION retire_incomplete_answer TO waybill_worker;
-
-CREATE FUNCTION answer_is_needed(upload uuid) RETURNS boolean LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-BEGIN
-    RETURN EXISTS (
-        SELECT FROM answers AS answer JOIN destinations ON destinations.id = destination_id
-        WHERE upload_id = upload
-          AND (needs_person OR read_at IS NULL
-               OR listed_at + make_interval(secs => coalesce(
-                   (SELECT own ->> 'keep_seconds' FROM answer_readers_in(destinations.rules) AS own
-                    ORDER BY (outcome = 'read' AND reader_key(own) = reader_key(answer.rules)) IS TRUE DESC, own -> 'keep_seconds' DESC LIMIT 1),
-                   answer.rules ->> 'keep_seconds')::float8) > clock_timestamp()
-               OR EXISTS (SELECT FROM answer_parts WHERE answer_id = answer.id AND has_open_refusals(job_id))));
-END $$;
-COMMENT ON FUNCTION answer_is_needed IS 'True if this is the content of an answer that is within its time, or that a person has still to act on.';
-REVOKE ALL ON FUNCTION answer_is_needed FROM PUBLIC;
-
--- A plan that was made while the tables were small would read one of them again for each answer.
-CREATE FUNCTION erase_answer_words() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
-DECLARE
-    parts bigint[] := ARRAY(SELECT part.id FROM answers JOIN answer_parts AS part ON part.answer_id = answers.id WHERE upload_id = NEW.id);
-BEGIN
-    UPDATE answer_parts SET file_reason = NULL WHERE id = ANY (parts);
-    UPDATE answer_rows SET words = NULL, reason = NULL, row_key = NULL WHERE part_id = ANY (parts) AND num_nonnulls(words, reason) > 0;
-    UPDATE answer_notices SET reason = NULL WHERE part_id = ANY (parts);
-    DELETE FROM manual_matches WHERE answer_id = (SELECT id FROM answers WHERE upload_id = NEW.id);
-    UPDATE answer_differences SET words = NULL WHERE answer_id = (SELECT id FROM answers WHERE upload_id = NEW.id);
-    RETURN NULL;
-END $$;
-COMMENT ON FUNCTION erase_answer_words IS 'Removes the rows'' keys and the reasons together with an answer''s content. The results stay.';
-
-CREATE TRIGGER erase_answer_words AFTER UPDATE OF removed_at ON uploads FOR EACH ROW
-    WHEN (OLD.removed_at IS NULL AND NEW.removed_at IS NOT NULL) EXECUTE FUNCTION erase_answer_words();

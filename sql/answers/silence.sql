@@ -1,23 +1,41 @@
--- Silence counts only where a refusal would have been seen. It is no answer, so it proves no arrival and blocks no refusal.
+-- Silence counts only where a refusal would have been seen.
+-- It is no answer, so it proves no arrival and blocks no refusal.
 
 CREATE FUNCTION note_silence(destination uuid, round uuid, digest text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    round_began timestamptz := (SELECT tried_at FROM answer_folders WHERE destination_id = destination AND token = round);
+    round_began timestamptz := (
+        SELECT tried_at FROM answer_folders WHERE destination_id = destination AND token = round
+    );
     -- A refusal of an earlier file may have been lost, and be gone from the partner's folder.
-    last_loss timestamptz := (SELECT max(recorded_at) FROM accepted_losses WHERE job_id IS NULL AND was_lost_since(recorded_at - interval '1 microsecond'));
+    last_loss timestamptz := (
+        SELECT max(recorded_at)
+        FROM accepted_losses
+        WHERE job_id IS NULL AND was_lost_since(recorded_at - interval '1 microsecond')
+    );
 BEGIN
     INSERT INTO answer_readers AS known (destination_id, key, silent_for)
     SELECT destination, keys[1], tstzmultirange(tstzrange(since, round_began - period))
     FROM readers_in_force(destination), greatest(began_at - period, last_loss) AS since
-    WHERE is_silent AND since < round_began - period AND NOT installation_is_held()
+    WHERE is_silent
+      AND since < round_began - period
+      AND NOT installation_is_held()
       AND EXISTS (SELECT FROM destinations WHERE id = destination AND rules #>> '{answers,digest}' = digest)
-      AND NOT EXISTS (SELECT FROM answers
-                      WHERE destination_id = destination AND (needs_person OR read_at IS NULL)
-                        AND (outcome IS DISTINCT FROM 'read' OR EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id AND job_id IS NULL OFFSET 0)))
-    ON CONFLICT (destination_id, key) DO UPDATE SET silent_for = known.silent_for + excluded.silent_for;
+      AND NOT EXISTS (
+          SELECT FROM answers
+          WHERE destination_id = destination
+            AND (needs_person OR read_at IS NULL)
+            AND (
+                outcome IS DISTINCT FROM 'read'
+                OR EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id AND job_id IS NULL OFFSET 0)
+            )
+      )
+    ON CONFLICT (destination_id, key) DO UPDATE
+    SET silent_for = known.silent_for + excluded.silent_for;
 END $$;
-COMMENT ON FUNCTION note_silence IS 'After a round that has fetched everything, lets silence count for the periods that had ended when it began, unless an answer is unread, unreadable or untied.';
+COMMENT ON FUNCTION note_silence IS
+    'After a round that has fetched everything, lets silence count for the periods that had ended when it began, '
+    'unless an answer is unread, unreadable or untied.';
 REVOKE ALL ON FUNCTION note_silence FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_silence TO waybill_worker;
 
@@ -28,21 +46,42 @@ DECLARE
     left_at timestamptz := greatest(job.delivery_authorized_at, job.publish_intended_at);
     waits record;
 BEGIN
-    SELECT left_at + max(period) FILTER (WHERE is_silent) AS until, bool_and(left_at <@ silent_for) FILTER (WHERE is_silent) AS counts,
-           bool_or(lacks_answer) AS lacks_answer
-    INTO waits FROM answer_waits(job.destination_id, of_job);
-    IF waits.until IS NULL OR waits.lacks_answer OR job.status <> 'Completed'
-       OR EXISTS (SELECT FROM job_answers
-                  WHERE job_id = of_job AND (result = 'refused' OR is_disputed OR counts_disagree OR has_unplaced_doubts OR refused_groups + pending_rows > 0
-                                             OR (result = 'partly_accepted' AND refused_rows = 0)))
-       OR EXISTS (SELECT FROM events WHERE job_id = of_job AND type = 'job.contradicted' AND detail ->> 'status' = 'Completed'
-                    AND NOT was_misread(job_id, detail ->> 'why')) THEN
+    SELECT left_at + max(period) FILTER (WHERE is_silent) AS until,
+           bool_and(left_at <@ silent_for) FILTER (WHERE is_silent) AS counts, bool_or(lacks_answer) AS lacks_answer
+    INTO waits
+    FROM answer_waits(job.destination_id, of_job);
+    IF waits.until IS NULL
+       OR waits.lacks_answer
+       OR job.status <> 'Completed'
+       OR EXISTS (
+           SELECT FROM job_answers
+           WHERE job_id = of_job
+             AND (
+                 result = 'refused'
+                 OR is_disputed
+                 OR counts_disagree
+                 OR has_unplaced_doubts
+                 OR refused_groups + pending_rows > 0
+                 OR (result = 'partly_accepted' AND refused_rows = 0)
+             )
+       )
+       OR EXISTS (
+           SELECT FROM events
+           WHERE job_id = of_job
+             AND type = 'job.contradicted'
+             AND detail ->> 'status' = 'Completed'
+             AND NOT was_misread(job_id, detail ->> 'why')
+       )
+    THEN
         RETURN NULL;
     END IF;
     RETURN jsonb_build_object('until', waits.until, 'state', CASE
         WHEN waits.counts THEN 'accepted' WHEN was_lost_since(left_at) THEN 'lost'
         WHEN waits.until > statement_timestamp() THEN 'open' ELSE 'unconfirmed' END);
 END $$;
-COMMENT ON FUNCTION silence_about IS 'How silence stands for the rows of a delivered file that no answer names. It is null unless it is agreed, and while anything else leaves those rows in doubt.';
+COMMENT ON FUNCTION silence_about IS
+    'How silence stands for the rows of a delivered file that no answer names. It is null unless it is agreed, and '
+    'while anything else leaves those rows in doubt.';
 REVOKE ALL ON FUNCTION silence_about FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION silence_about TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+GRANT EXECUTE ON FUNCTION silence_about TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;

@@ -1,92 +1,51 @@
 -- The host judges the answers to a file from these facts, and a partly accepted file is never replaced.
 
-CREATE FUNCTION severity(result text) RETURNS integer LANGUAGE sql IMMUTABLE
-    RETURN coalesce(array_position('{received,accepted,partly_accepted,refused}'::text[], result), 0);
-COMMENT ON FUNCTION severity IS 'Orders the results of answers. A higher one overrides a lower one, and no result is the lowest.';
-
-CREATE FUNCTION parts_of_job(job uuid) RETURNS TABLE (part answer_parts, answer_id uuid, listed_at timestamptz, accepts_unnamed_rows boolean)
-LANGUAGE sql STABLE BEGIN ATOMIC
-    SELECT one, answer.id, answer.listed_at, (answer.rules ->> 'accepts_unnamed_rows')::boolean
-    FROM public.answer_parts AS one JOIN public.answers AS answer ON answer.id = one.answer_id
-    WHERE one.job_id = job AND answer.outcome = 'read';
-END;
-COMMENT ON FUNCTION parts_of_job IS 'The parts that count for a job: those of answers that were read to their end.';
-
-CREATE FUNCTION findings_about(digest uuid) RETURNS SETOF answer_rows LANGUAGE sql STABLE BEGIN ATOMIC
-    SELECT * FROM public.answer_rows WHERE row_digest = digest OFFSET 0;
-END;
-COMMENT ON FUNCTION findings_about IS 'All findings about one row. OFFSET keeps the planner from scanning a whole part for each row, as it would before the table has statistics.';
-
-CREATE FUNCTION row_verdicts(job uuid) RETURNS TABLE (row_digest uuid, is_group boolean, result text, is_disputed boolean, part_id bigint, number integer)
-LANGUAGE sql STABLE BEGIN ATOMIC
-    WITH doubted AS (
-        SELECT DISTINCT ON (said.row_digest) said.row_digest, said.is_group, said.result, said.part_id, said.number, tied.listed_at,
-               min(tied.listed_at) FILTER (WHERE said.result = 'refused') OVER (PARTITION BY said.row_digest) AS refused_at
-        FROM public.parts_of_job(job) AS tied JOIN public.answer_rows AS said ON said.part_id = (tied.part).id AND said.result <> 'accepted'
-        ORDER BY said.row_digest, said.result = 'refused' DESC, tied.listed_at DESC, said.number),
-    weighed AS (
-        SELECT doubted.*, (SELECT max(tied.listed_at) FROM public.findings_about(doubted.row_digest) AS said
-                           JOIN public.parts_of_job(job) AS tied ON said.part_id = (tied.part).id WHERE said.result = 'accepted') AS accepted_at
-        FROM doubted)
-    SELECT weighed.row_digest, weighed.is_group, weighed.result, coalesce(weighed.accepted_at >= weighed.refused_at, false), weighed.part_id, weighed.number
-    FROM weighed
-    -- A row that was only received is decided by its acceptance, or by a later one of the whole file.
-    WHERE weighed.result = 'refused'
-       OR (weighed.accepted_at IS NULL
-           AND NOT EXISTS (SELECT FROM public.parts_of_job(job) AS later WHERE later.listed_at > weighed.listed_at AND (later.part).file_result = 'accepted'));
-END;
-COMMENT ON FUNCTION row_verdicts IS 'The rows and groups of a job that are refused or not decided yet, each with the finding that says so. A refusal always counts; it is disputed if the row was also accepted, in the answer that first refused it or a later one.';
-
--- A plan that was made while the tables were small would read one of them again for each row.
-CREATE FUNCTION verdict_of_row(of_job uuid, digest uuid, OUT result text, OUT code text, OUT reason text, OUT is_disputed boolean)
-LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
-DECLARE
-    standing job_answers := (SELECT one FROM job_answers AS one WHERE job_id = of_job);
-    named record;
-BEGIN
-    SELECT said.result, said.code, said.reason, min(tied.listed_at) FILTER (WHERE said.result = 'refused') OVER () AS refused_at,
-           max(tied.listed_at) FILTER (WHERE said.result = 'accepted') OVER () AS accepted_at INTO named
-    FROM findings_about(digest) AS said JOIN parts_of_job(of_job) AS tied ON said.part_id = (tied.part).id
-    WHERE NOT said.is_group ORDER BY severity(said.result) DESC, said.result = 'accepted' AND said.reason IS NULL, tied.listed_at DESC LIMIT 1;
-    is_disputed := coalesce(standing.is_disputed OR (named.result = 'refused' AND named.accepted_at >= named.refused_at), false);
-    IF named.result IS DISTINCT FROM 'refused' AND (standing.result = 'refused' OR standing.is_disputed) THEN
-        result := 'refused';
-        SELECT (part).file_code, (part).file_reason INTO code, reason
-        FROM parts_of_job(of_job) WHERE (part).file_result = 'refused' ORDER BY listed_at DESC LIMIT 1;
-    ELSIF named.result IN ('refused', 'accepted') OR (named.result = 'received' AND standing.pending_rows > 0) THEN
-        SELECT named.result, named.code, named.reason INTO result, code, reason;
-    ELSIF standing.job_id IS NOT NULL THEN
-        result := CASE WHEN standing.accepts_the_rest THEN 'accepted' ELSE 'received' END;
-    END IF;
-END $$;
-COMMENT ON FUNCTION verdict_of_row IS 'What the partner has said of one row of a job''s file. The result is null if it has not answered.';
-REVOKE ALL ON FUNCTION verdict_of_row FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION verdict_of_row TO waybill_api;
-
 CREATE FUNCTION tally_named_rows(job export_jobs, parts bigint[], of_query text)
 RETURNS TABLE (kind text, first_refusal bigint, last_acceptance bigint, last_receipt bigint, count bigint)
 LANGUAGE plpgsql STABLE SET work_mem = '32MB' SET jit = off AS $$
 DECLARE
     batches bigint[] := ARRAY(
-        SELECT batch.id FROM public.rows_carried_by(job) JOIN public.row_batches AS batch ON batch.id = batch_id
+        SELECT batch.id
+        FROM public.rows_carried_by(job)
+        JOIN public.row_batches AS batch ON batch.id = batch_id
         JOIN public.row_records AS known ON known.id = batch.record_id
-        WHERE known.query = of_query AND known.retired_at IS NULL AND EXISTS (SELECT FROM public.row_entries WHERE batch_id = batch.id));
+        WHERE known.query = of_query
+          AND known.retired_at IS NULL
+          AND EXISTS (SELECT FROM public.row_entries WHERE batch_id = batch.id)
+    );
 BEGIN
     RETURN QUERY
     SELECT named.*, count(*)
-    FROM (SELECT CASE WHEN bool_or(is_group) THEN 'group' WHEN batches = '{}' OR bool_or(place IS NULL) THEN 'row' ELSE 'unknown_row' END,
-                 min(place) FILTER (WHERE result = 'refused') AS refused, max(place) FILTER (WHERE result = 'accepted') AS accepted,
-                 max(place) FILTER (WHERE result = 'received') AS received
-          FROM (SELECT said.*, part.place - 1 AS place FROM unnest(parts) WITH ORDINALITY AS part (id, place),
-                     LATERAL (SELECT row_digest, is_group, result FROM public.answer_rows WHERE part_id = part.id OFFSET 0) AS said
-                UNION ALL
-                SELECT entry.key, NULL, NULL, NULL FROM public.rows_carried_by(job) AS one
-                JOIN public.row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
-                WHERE one.batch_id = ANY (batches) AND EXISTS (SELECT FROM public.answer_rows WHERE part_id = ANY (parts))) AS every_row
-          GROUP BY row_digest) AS named
-    WHERE num_nonnulls(refused, accepted, received) > 0 GROUP BY 1, 2, 3, 4;
+    FROM (
+        SELECT
+            CASE
+                WHEN bool_or(is_group) THEN 'group'
+                WHEN batches = '{}' OR bool_or(place IS NULL) THEN 'row'
+                ELSE 'unknown_row'
+            END,
+            min(place) FILTER (WHERE result = 'refused') AS refused,
+            max(place) FILTER (WHERE result = 'accepted') AS accepted,
+            max(place) FILTER (WHERE result = 'received') AS received
+        FROM (
+            SELECT said.*, part.place - 1 AS place
+            FROM unnest(parts) WITH ORDINALITY AS part (id, place),
+                 LATERAL (
+                     SELECT row_digest, is_group, result FROM public.answer_rows WHERE part_id = part.id OFFSET 0
+                 ) AS said
+            UNION ALL
+            SELECT entry.key, NULL, NULL, NULL
+            FROM public.rows_carried_by(job) AS one
+            JOIN public.row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
+            WHERE one.batch_id = ANY (batches) AND EXISTS (SELECT FROM public.answer_rows WHERE part_id = ANY (parts))
+        ) AS every_row
+        GROUP BY row_digest
+    ) AS named
+    WHERE num_nonnulls(refused, accepted, received) > 0
+    GROUP BY 1, 2, 3, 4;
 END $$;
-COMMENT ON FUNCTION tally_named_rows IS 'Counts the rows and groups that these parts name, by the positions of the parts that refuse, accept and receive them. Only a ledger can show that the job''s file did not have a row.';
+COMMENT ON FUNCTION tally_named_rows IS
+    'Counts the rows and groups that these parts name, by the positions of the parts that refuse, accept and receive '
+    'them. Only a ledger can show that the job''s file did not have a row.';
 REVOKE ALL ON FUNCTION tally_named_rows FROM PUBLIC;
 
 CREATE FUNCTION count_refused_rows(of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint)
@@ -96,42 +55,68 @@ BEGIN
            count(*) FILTER (WHERE NOT is_current AND withholds_rows(record_id)), count(*) FILTER (WHERE is_disputed)
     INTO releasable, released, disputed FROM refused_rows_on_record(of_job);
 END $$;
-COMMENT ON FUNCTION count_refused_rows IS 'How the refused rows of a job stand, for the logins that may not read the rows themselves.';
+COMMENT ON FUNCTION count_refused_rows IS
+    'How the refused rows of a job stand, for the logins that may not read the rows themselves.';
 REVOKE ALL ON FUNCTION count_refused_rows FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION count_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
-    waybill_worker;
+GRANT EXECUTE ON FUNCTION count_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 -- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION facts_for_verdicts() RETURNS TABLE (job uuid, earlier jsonb, facts jsonb)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
+SET jit = off AS $$
 DECLARE
     sent export_jobs;
 BEGIN
     FOR job IN SELECT job_id FROM pending_verdicts ORDER BY job_id FOR UPDATE SKIP LOCKED LOOP
         PERFORM pg_advisory_xact_lock(hashtextextended(job::text, 71));
         SELECT * INTO sent FROM export_jobs WHERE id = job;
-        earlier := (SELECT to_jsonb(one) || jsonb_build_object('refusals', coalesce(refusals, refused_rows + refused_groups))
-                    FROM job_answers AS one WHERE job_id = job);
+        earlier := (
+            SELECT to_jsonb(one) || jsonb_build_object('refusals', coalesce(refusals, refused_rows + refused_groups))
+            FROM job_answers AS one
+            WHERE job_id = job
+        );
         WITH report AS (
-            SELECT (part).id, dense_rank() OVER (ORDER BY listed_at) AS seen_at, (part).file_result, coalesce(accepts_unnamed_rows, false) AS accepts_unnamed_rows,
-                   rules ->> 'query' AS query, rules ? 'reads_returns' AS lists_returns, named.*,
-                   EXISTS (SELECT FROM answer_parts WHERE answer_id = tied.answer_id AND grouped_by = 'unclear') AS is_incomplete,
-                   jsonb_build_object('total', (part).counted_rows, 'accepted', (part).counted_accepted, 'pending', (part).counted_pending,
-                                      'refused', (part).counted_refused) AS counts
-            FROM parts_of_job(job) AS tied, LATERAL (SELECT rules FROM answers WHERE id = tied.answer_id OFFSET 0) AS answer, LATERAL (
-                SELECT count(DISTINCT row_digest) FILTER (WHERE result = 'refused' AND NOT is_group) AS refused_rows,
-                       count(DISTINCT row_digest) FILTER (WHERE result = 'refused' AND is_group) AS refused_groups,
-                       count(*) FILTER (WHERE result = 'received') > 0 AS names_pending
-                FROM answer_rows WHERE part_id = (part).id AND result <> 'accepted') AS named)
-        SELECT jsonb_build_object('rows', sent.row_count, 'is_replacement', sent.replaces_job_id IS NOT NULL, 'reports', coalesce(reports, '[]'),
-                                  'named', ARRAY(SELECT to_jsonb(one) FROM tally_named_rows(sent, parts, query) AS one))
+            SELECT (part).id, dense_rank() OVER (ORDER BY listed_at) AS seen_at, (part).file_result,
+                   coalesce(accepts_unnamed_rows, false) AS accepts_unnamed_rows, rules ->> 'query' AS query,
+                   rules ? 'reads_returns' AS lists_returns, named.*,
+                   EXISTS (
+                       SELECT FROM answer_parts WHERE answer_id = tied.answer_id AND grouped_by = 'unclear'
+                   ) AS is_incomplete,
+                   jsonb_build_object(
+                       'total', (part).counted_rows,
+                       'accepted', (part).counted_accepted,
+                       'pending', (part).counted_pending,
+                       'refused', (part).counted_refused
+                   ) AS counts
+            FROM parts_of_job(job) AS tied,
+                 LATERAL (SELECT rules FROM answers WHERE id = tied.answer_id OFFSET 0) AS answer,
+                 LATERAL (
+                     SELECT
+                         count(DISTINCT row_digest) FILTER (WHERE result = 'refused' AND NOT is_group) AS refused_rows,
+                         count(DISTINCT row_digest) FILTER (WHERE result = 'refused' AND is_group) AS refused_groups,
+                         count(*) FILTER (WHERE result = 'received') > 0 AS names_pending
+                     FROM answer_rows
+                     WHERE part_id = (part).id AND result <> 'accepted'
+                 ) AS named
+        )
+        SELECT jsonb_build_object(
+            'rows', sent.row_count,
+            'is_replacement', sent.replaces_job_id IS NOT NULL,
+            'reports', coalesce(reports, '[]'),
+            'named', ARRAY(SELECT to_jsonb(one) FROM tally_named_rows(sent, parts, query) AS one)
+        )
         INTO facts
-        FROM (SELECT jsonb_agg(report ORDER BY seen_at, id) AS reports, array_agg(id ORDER BY seen_at, id) AS parts,
-                     (array_agg(query ORDER BY seen_at DESC))[1] AS query FROM report) AS sorted;
+        FROM (
+            SELECT jsonb_agg(report ORDER BY seen_at, id) AS reports, array_agg(id ORDER BY seen_at, id) AS parts,
+                   (array_agg(query ORDER BY seen_at DESC))[1] AS query
+            FROM report
+        ) AS sorted;
         RETURN NEXT;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION facts_for_verdicts IS 'What the answers say of each job that awaits a verdict. Its locks keep that true until the transaction ends.';
+COMMENT ON FUNCTION facts_for_verdicts IS
+    'What the answers say of each job that awaits a verdict. Its locks keep that true until the transaction ends.';
 REVOKE ALL ON FUNCTION facts_for_verdicts FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION facts_for_verdicts TO waybill_api, waybill_corrector, waybill_worker;
 
@@ -165,29 +150,45 @@ BEGIN
     INSERT INTO job_answers SELECT (now).*;
     IF change = 'raised' AND now.result = 'partly_accepted' THEN
         -- Without its state, an open problem is announced again.
-        INSERT INTO problems (tenant_id, destination_id, delivery_key) VALUES (job.tenant_id, job.destination_id, owed_key(job))
-        ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL
-        DO UPDATE SET raised_at = excluded.raised_at, state = NULL, is_about_rows = false;
+        INSERT INTO problems (tenant_id, destination_id, delivery_key)
+        VALUES (job.tenant_id, job.destination_id, owed_key(job))
+        ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE
+        SET raised_at = excluded.raised_at, state = NULL, is_about_rows = false;
     END IF;
     -- Otherwise only a host that fetches answers does this, and a person can record one where there is no reader.
     PERFORM request_answer_looks() WHERE answers_added_by(of_job) IS NOT NULL;
     -- For other jobs a look does this, but a purged job has none.
-    IF job.purged_at IS NOT NULL AND earlier.result IS DISTINCT FROM now.result AND (job.status = 'Completed') = (now.result = 'refused') THEN
+    IF job.purged_at IS NOT NULL
+       AND earlier.result IS DISTINCT FROM now.result
+       AND (job.status = 'Completed') = (now.result = 'refused')
+    THEN
         PERFORM announce_contradiction(job.id, CASE now.result
             WHEN 'refused' THEN 'The partner refused a delivery that is recorded as Completed.'
             ELSE 'The partner has answered a delivery that is recorded as Failed.' END);
     END IF;
-    PERFORM announce('job.answered', job.tenant_id, job.destination_id, job.id, jsonb_build_object(
-        'delivery_key', job.delivery_key, 'answer', now.answer_id, 'result', now.result, 'rows', job.row_count,
-        'accepted_rows', now.accepted_rows, 'refused_rows', now.refused_rows,
-        'summary', CASE WHEN now.result = 'partly_accepted' OR now.accepted_rows > 0 THEN
-                       to_char(now.accepted_rows, 'FM999,999,999,999') || ' of ' || to_char(job.row_count, 'FM999,999,999,999') || ' accepted' END));
+    PERFORM announce(
+        'job.answered', job.tenant_id, job.destination_id, job.id,
+        jsonb_build_object(
+            'delivery_key', job.delivery_key,
+            'answer', now.answer_id,
+            'result', now.result,
+            'rows', job.row_count,
+            'accepted_rows', now.accepted_rows,
+            'refused_rows', now.refused_rows,
+            'summary', CASE
+                WHEN now.result = 'partly_accepted' OR now.accepted_rows > 0
+                    THEN to_char(now.accepted_rows, 'FM999,999,999,999') || ' of '
+                        || to_char(job.row_count, 'FM999,999,999,999') || ' accepted'
+            END
+        )
+    );
 END $$;
 COMMENT ON FUNCTION record_verdict IS 'Stores and announces the host''s verdict, but only for a job that awaits one.';
 REVOKE ALL ON FUNCTION record_verdict FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION record_verdict TO waybill_api, waybill_corrector, waybill_worker;
 
-CREATE FUNCTION request_answer_looks() RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION request_answer_looks() RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     WITH ended AS (
         SELECT job.id, job.attempt_id, job.purged_at FROM job_answers JOIN export_jobs AS job ON job.id = job_id
@@ -205,21 +206,30 @@ BEGIN
     UPDATE job_answers SET needs_look = false
     WHERE job_id IN (SELECT job_id FROM requested UNION ALL SELECT id FROM ended WHERE purged_at IS NOT NULL);
 END $$;
-COMMENT ON FUNCTION request_answer_looks IS 'Makes a look due for each job whose result has changed, so that the reconciler weighs it.';
+COMMENT ON FUNCTION request_answer_looks IS
+    'Makes a look due for each job whose result has changed, so that the reconciler weighs it.';
 REVOKE ALL ON FUNCTION request_answer_looks FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION request_answer_looks TO waybill_worker;
 
 CREATE FUNCTION is_partly_accepted(changed export_jobs) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
-    RETURN EXISTS (SELECT FROM export_jobs AS job JOIN job_answers ON job_id = job.id
-                   WHERE job.tenant_id = changed.tenant_id AND job.delivery_key = changed.delivery_key AND result = 'partly_accepted'
-                     -- A replacement that has sent nothing may fail.
-                     AND (job.id = changed.id OR changed.status <> 'Failed'));
+    RETURN EXISTS (
+        SELECT FROM export_jobs AS job
+        JOIN job_answers ON job_id = job.id
+        WHERE job.tenant_id = changed.tenant_id
+          AND job.delivery_key = changed.delivery_key
+          AND result = 'partly_accepted'
+          -- A replacement that has sent nothing may fail.
+          AND (job.id = changed.id OR changed.status <> 'Failed')
+    );
 END $$;
-COMMENT ON FUNCTION is_partly_accepted IS 'True if the partner would get its accepted rows again by a replacement, its publish fence, or the outcome Failed, which returns all rows.';
+COMMENT ON FUNCTION is_partly_accepted IS
+    'True if the partner would get its accepted rows again by a replacement, its publish fence, or the outcome '
+    'Failed, which returns all rows.';
 REVOKE ALL ON FUNCTION is_partly_accepted FROM PUBLIC;
 
-CREATE FUNCTION guard_partly_accepted() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION guard_partly_accepted() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     IF is_partly_accepted(NEW) THEN
         RETURN NULL;

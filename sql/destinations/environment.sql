@@ -11,15 +11,19 @@ BEGIN
     SELECT * INTO former FROM database_environment;
     environment := former.name;
     disabled := 0;
-    IF former.name = wanted OR (NOT installation_is_held() AND EXISTS (SELECT FROM destinations WHERE updated_at > former.named_at)) THEN
+    IF former.name = wanted
+       OR (NOT installation_is_held() AND EXISTS (SELECT FROM destinations WHERE updated_at > former.named_at))
+    THEN
         RETURN;
     END IF;
     original := coalesce(former.name, 'production');
     IF installation_is_held() AND original <> wanted THEN
         -- Their names become free for this environment's destinations, although they may have open jobs.
         WITH changed AS (
-            UPDATE destinations SET enabled = false, name = format('%s (%s)', replace(name, format(' (%s)', id), ''), id)
-            RETURNING id, tenant_id)
+            UPDATE destinations
+            SET enabled = false, name = format('%s (%s)', replace(name, format(' (%s)', id), ''), id)
+            RETURNING id, tenant_id
+        )
         INSERT INTO audit (tenant_id, actor, action, target, detail)
         SELECT tenant_id, session_user, 'disable_destination', id::text,
                jsonb_build_object('reason', format('it came with a copy of the %s database', original))
@@ -29,9 +33,14 @@ BEGIN
     INSERT INTO database_environment (name) VALUES (wanted)
     ON CONFLICT (only_row) DO UPDATE SET name = excluded.name, named_at = excluded.named_at;
     INSERT INTO audit (actor, action, target, detail, origin, outcome)
-    VALUES (session_user, 'database.environment', wanted, jsonb_build_object('reason', 'it was ' || coalesce(former.name, 'not named')),
-            format('%s, login %s', coalesce(host(inet_client_addr()), 'local socket'), session_user), 'Done');
+    VALUES (
+        session_user, 'database.environment', wanted,
+        jsonb_build_object('reason', 'it was ' || coalesce(former.name, 'not named')),
+        format('%s, login %s', coalesce(host(inet_client_addr()), 'local socket'), session_user), 'Done'
+    );
     environment := wanted;
 END $$;
-COMMENT ON FUNCTION set_environment IS 'Names the database''s environment, unless it is in use for another. It returns the one that it has then, and how many destinations of a copy it disabled.';
+COMMENT ON FUNCTION set_environment IS
+    'Names the database''s environment, unless it is in use for another. It returns the one that it has then, and how '
+    'many destinations of a copy it disabled.';
 REVOKE ALL ON FUNCTION set_environment FROM PUBLIC;

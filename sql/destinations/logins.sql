@@ -9,15 +9,16 @@ DECLARE
 BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended(account, 2));
     -- A refusal stands while its destination needs attention. Whoever was refused needs a few seconds to record that.
-    SELECT login.refusal, CASE WHEN member.id <> destination AND member.attention_since IS NOT NULL THEN member.id::text END
+    SELECT login.refusal,
+           CASE WHEN member.id <> destination AND member.attention_since IS NOT NULL THEN member.id::text END
     INTO refused, refused_for
     FROM destinations AS member
     JOIN logins AS login ON login.destination_id = member.id
-    WHERE lower(member.endpoint) = account AND login.refusal IS NOT NULL
+    WHERE lower(member.endpoint) = account
+      AND login.refusal IS NOT NULL
       AND (member.id = destination OR login.credentials = presented)
       AND (member.attention_since IS NOT NULL OR login.refused_at > clock_timestamp() - interval '15 seconds')
-    ORDER BY member.id = destination DESC
-    LIMIT 1;
+    ORDER BY member.id = destination DESC LIMIT 1;
     admitted := refused IS NULL AND NOT EXISTS (
         SELECT FROM destinations AS member
         JOIN logins AS login ON login.destination_id = member.id
@@ -31,7 +32,9 @@ BEGIN
         ON CONFLICT (destination_id) DO UPDATE SET cause = coalesce(logins.cause, excluded.cause);
     END IF;
 END $$;
-COMMENT ON FUNCTION take_login_turn IS 'Takes or renews the turn to log in. If the login is known to be refused, it answers with that refusal instead, and with the other destination that must be resumed first, if there is one.';
+COMMENT ON FUNCTION take_login_turn IS
+    'Takes or renews the turn to log in. If the login is known to be refused, it answers with that refusal instead, '
+    'and with the other destination that must be resumed first, if there is one.';
 REVOKE ALL ON FUNCTION take_login_turn FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION take_login_turn TO waybill_recovery, waybill_worker;
 
@@ -42,7 +45,10 @@ BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 2)) FROM destinations WHERE id = destination;
     UPDATE logins
     SET holder = NULL, expires_at = NULL, refusal = refused,
-        cause = CASE WHEN refused IS NULL THEN cause ELSE (SELECT lower(endpoint) FROM destinations WHERE id = destination) || encode(presented, 'hex') END,
+        cause = CASE
+            WHEN refused IS NULL THEN cause
+            ELSE (SELECT lower(endpoint) FROM destinations WHERE id = destination) || encode(presented, 'hex')
+        END,
         credentials = CASE WHEN refused IS NOT NULL THEN presented END,
         refused_at = CASE WHEN refused IS NOT NULL THEN clock_timestamp() END
     WHERE destination_id = destination AND holder = who;
@@ -58,16 +64,20 @@ BEGIN
     WHERE destination_id = NEW.id AND (refusal IS NOT NULL OR cause IS NOT NULL);
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION forget_refused_login IS 'Allows a new login when a person resumes the destination, or when another of our sessions turns out to have caused the refusal.';
+COMMENT ON FUNCTION forget_refused_login IS
+    'Allows a new login when a person resumes the destination, or when another of our sessions turns out to have '
+    'caused the refusal.';
 REVOKE ALL ON FUNCTION forget_refused_login FROM PUBLIC;
 
 CREATE TRIGGER forget_refused_login AFTER UPDATE OF attention_since, one_session_until ON destinations
 FOR EACH ROW WHEN (NEW.attention_since IS NULL) EXECUTE FUNCTION forget_refused_login();
 
-CREATE FUNCTION same_refusal(destination uuid) RETURNS TABLE (other uuid, is_at_source boolean) LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION same_refusal(destination uuid) RETURNS TABLE (other uuid, is_at_source boolean)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT id, cause LIKE 'source %' FROM logins JOIN destinations ON id = destination_id
     WHERE attention_since IS NOT NULL AND cause = (SELECT cause FROM logins WHERE destination_id = destination)
 $$;
-COMMENT ON FUNCTION same_refusal IS 'The destinations that wait for the same refused login as this one, which is among them.';
+COMMENT ON FUNCTION same_refusal IS
+    'The destinations that wait for the same refused login as this one, which is among them.';
 REVOKE ALL ON FUNCTION same_refusal FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION same_refusal TO waybill_api;

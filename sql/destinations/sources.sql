@@ -1,6 +1,7 @@
 -- What builds have noticed about their sources, and which destinations share one.
 
-CREATE FUNCTION note_sources(destination uuid, notes jsonb) RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION note_sources(destination uuid, notes jsonb) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     DELETE FROM source_notes WHERE destination_id = destination AND NOT notes ? kind;
     INSERT INTO source_notes SELECT destination, key, value FROM jsonb_each_text(notes)
     ON CONFLICT (destination_id, kind) DO UPDATE SET note = excluded.note;
@@ -9,31 +10,60 @@ COMMENT ON FUNCTION note_sources IS 'Replaces the notes about a destination''s s
 REVOKE ALL ON FUNCTION note_sources FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_sources TO waybill_worker;
 
-CREATE FUNCTION readers_of_source(of_destination uuid, of_query text) RETURNS TABLE (destination uuid, query text, address text) LANGUAGE sql STABLE AS $$
+CREATE FUNCTION readers_of_source(of_destination uuid, of_query text)
+RETURNS TABLE (destination uuid, query text, address text)
+LANGUAGE sql STABLE AS $$
     WITH reader AS MATERIALIZED (
         -- A relative path begins in its bundle.
-        SELECT destination_id, part[1] AS query, concat_ws(' ', part[2], value, CASE WHEN part[2] = 'url_file' AND value !~ '^"?/' THEN partner END) AS address
-        FROM destination_versions JOIN destinations ON id = destination_id, jsonb_each_text(description),
-             regexp_match(CASE WHEN key LIKE 'queries.%.url%' THEN key END, '^queries\.(.+)\.(url|url_file|url_env)$') AS part
-        WHERE in_force_since IS NOT NULL AND part IS NOT NULL)
-    SELECT * FROM reader WHERE address = (SELECT address FROM reader WHERE destination_id = of_destination AND query = of_query)
+        SELECT destination_id, part[1] AS query,
+               concat_ws(
+                   ' ', part[2], value, CASE WHEN part[2] = 'url_file' AND value !~ '^"?/' THEN partner END
+               ) AS address
+        FROM destination_versions
+        JOIN destinations ON id = destination_id, jsonb_each_text(description),
+            regexp_match(
+                CASE WHEN key LIKE 'queries.%.url%' THEN key END, '^queries\.(.+)\.(url|url_file|url_env)$'
+            ) AS part
+        WHERE in_force_since IS NOT NULL AND part IS NOT NULL
+    )
+    SELECT *
+    FROM reader
+    WHERE address = (SELECT address FROM reader WHERE destination_id = of_destination AND query = of_query)
 $$;
-COMMENT ON FUNCTION readers_of_source IS 'The queries that have the same url_file or url_env as this one, which is among them. A url is stored as a digest that no two destinations share.';
+COMMENT ON FUNCTION readers_of_source IS
+    'The queries that have the same url_file or url_env as this one, which is among them. A url is stored as a digest '
+    'that no two destinations share.';
 REVOKE ALL ON FUNCTION readers_of_source FROM PUBLIC;
 
 CREATE FUNCTION note_refused_source(of_destination uuid, of_query text, version text, why text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     WITH reader AS MATERIALIZED (
-        SELECT DISTINCT destination, address FROM readers_of_source(of_destination, of_query)
-        WHERE version = (SELECT digest FROM destination_versions WHERE destination_id = of_destination AND in_force_since IS NOT NULL)),
+        SELECT DISTINCT destination, address
+        FROM readers_of_source(of_destination, of_query)
+        WHERE version = (
+            SELECT digest FROM destination_versions WHERE destination_id = of_destination AND in_force_since IS NOT NULL
+        )
+    ),
     stopped AS (
-        UPDATE destinations SET attention_since = clock_timestamp(), attention_why = why
-        WHERE id = ANY (ARRAY(SELECT id FROM destinations WHERE id IN (SELECT destination FROM reader) AND enabled AND attention_since IS NULL
-                              ORDER BY id FOR NO KEY UPDATE))
-        RETURNING id)
-    INSERT INTO logins (destination_id, cause) SELECT id, 'source ' || address FROM stopped JOIN reader ON destination = id
-    ON CONFLICT (destination_id) DO UPDATE SET cause = excluded.cause
+        UPDATE destinations
+        SET attention_since = clock_timestamp(), attention_why = why
+        WHERE id = ANY (ARRAY(
+            SELECT id
+            FROM destinations
+            WHERE id IN (SELECT destination FROM reader) AND enabled AND attention_since IS NULL
+            ORDER BY id
+            FOR NO KEY UPDATE
+        ))
+        RETURNING id
+    )
+    INSERT INTO logins (destination_id, cause)
+    SELECT id, 'source ' || address
+    FROM stopped
+    JOIN reader ON destination = id
+    ON CONFLICT (destination_id) DO UPDATE
+    SET cause = excluded.cause
 $$;
-COMMENT ON FUNCTION note_refused_source IS 'Stops all destinations that share a source whose login was refused, so that none tries it again.';
+COMMENT ON FUNCTION note_refused_source IS
+    'Stops all destinations that share a source whose login was refused, so that none tries it again.';
 REVOKE ALL ON FUNCTION note_refused_source FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_refused_source TO waybill_worker;

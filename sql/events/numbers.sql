@@ -36,6 +36,7 @@ BEGIN
     END IF;
     RETURN last;
 END $$;
-COMMENT ON FUNCTION advance_events IS 'Numbers the events that have committed, notes how far this timeline has come, and returns that position.';
+COMMENT ON FUNCTION advance_events IS
+    'Numbers the events that have committed, notes how far this timeline has come, and returns that position.';
 REVOKE ALL ON FUNCTION advance_events FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION advance_events TO waybill_api;

@@ -3,38 +3,67 @@
 CREATE FUNCTION keeping_rules_of(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN coalesce((SELECT rules -> 'keeping' FROM public.destinations WHERE id = own.destination_id), '{}')
-        || coalesce((SELECT carried_rules FROM public.deliveries WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key), '{}');
+        || coalesce(
+            (
+                SELECT carried_rules
+                FROM public.deliveries
+                WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+            ),
+            '{}'
+        );
 END $$;
-COMMENT ON FUNCTION keeping_rules_of IS 'The rules of a job''s destination for keeping and approving files, and any need for an approval that the job has brought along.';
+COMMENT ON FUNCTION keeping_rules_of IS
+    'The rules of a job''s destination for keeping and approving files, and any need for an approval that the job has '
+    'brought along.';
 
 CREATE FUNCTION needs_second_person(kept kept_files) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN kept.needs_second_person OR EXISTS (
-        SELECT FROM public.export_jobs AS job WHERE job.id = kept.job_id AND public.keeping_rules_of(job) @> '{"approval": true}');
+    RETURN kept.needs_second_person
+        OR EXISTS (
+            SELECT FROM public.export_jobs AS job
+            WHERE job.id = kept.job_id AND public.keeping_rules_of(job) @> '{"approval": true}'
+        );
 END $$;
-COMMENT ON FUNCTION needs_second_person IS 'True if the destination asked for approvals when the file was built, or does so now.';
+COMMENT ON FUNCTION needs_second_person IS
+    'True if the destination asked for approvals when the file was built, or does so now.';
 
 CREATE FUNCTION authors_of(own export_jobs) RETURNS text[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN ARRAY(
-        WITH job AS (SELECT id, created_by FROM export_jobs WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key)
-        SELECT created_by FROM job
+        WITH job AS (
+            SELECT id, created_by FROM export_jobs WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+        )
+        SELECT created_by
+        FROM job
         UNION
-        SELECT actor FROM job JOIN audit ON audit.tenant_id = own.tenant_id AND audit.target = job.id::text AND audit.action = 'edit');
+        SELECT actor
+        FROM job
+        JOIN audit ON audit.tenant_id = own.tenant_id AND audit.target = job.id::text AND audit.action = 'edit'
+    );
 END $$;
-COMMENT ON FUNCTION authors_of IS 'Everyone who has created or edited a job of this delivery, and so is no second person.';
+COMMENT ON FUNCTION authors_of IS
+    'Everyone who has created or edited a job of this delivery, and so is no second person.';
 REVOKE ALL ON FUNCTION authors_of FROM PUBLIC;
 
 CREATE FUNCTION checksum_to_approve(own export_jobs) RETURNS bytea LANGUAGE plpgsql STABLE AS $$
 BEGIN
     IF own.member_of IS NOT NULL OR public.set_of(own) IS NULL THEN
-        RETURN (SELECT sha256 FROM public.kept_files JOIN public.uploads ON uploads.id = upload_id WHERE job_id = own.id);
+        RETURN (
+            SELECT sha256 FROM public.kept_files JOIN public.uploads ON uploads.id = upload_id WHERE job_id = own.id
+        );
     END IF;
-    RETURN (SELECT sha256(convert_to(string_agg(encode(sha256, 'hex') || '  ' || kept_files.name || E'\n', '' ORDER BY place), 'UTF8'))
-            FROM public.jobs_of_set(public.set_of(own)) JOIN public.kept_files ON job_id = (job).id JOIN public.uploads ON uploads.id = upload_id);
+    RETURN (
+        SELECT sha256(
+            convert_to(string_agg(encode(sha256, 'hex') || '  ' || kept_files.name || E'\n', '' ORDER BY place), 'UTF8')
+        )
+        FROM public.jobs_of_set(public.set_of(own))
+        JOIN public.kept_files ON job_id = (job).id
+        JOIN public.uploads ON uploads.id = upload_id
+    );
 END $$;
-COMMENT ON FUNCTION checksum_to_approve IS 'The SHA-256 of a job''s kept file. For a set, it is the SHA-256 of what sha256sum prints for its files in order.';
+COMMENT ON FUNCTION checksum_to_approve IS
+    'The SHA-256 of a job''s kept file. For a set, it is the SHA-256 of what sha256sum prints for its files in order.';
 
 CREATE FUNCTION awaits_approval(kept kept_files) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -43,7 +72,8 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION awaits_approval IS 'True if a kept file must not leave before a person has approved it.';
 
-CREATE FUNCTION approve_with_token(named uuid, person text, is_identified boolean, checksum bytea, token uuid) RETURNS text
+CREATE FUNCTION approve_with_token(named uuid, person text, is_identified boolean, checksum bytea, token uuid)
+RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     own export_jobs;
@@ -60,8 +90,11 @@ BEGIN
     END IF;
     is_second := needs_second_person(kept);
     -- Where the token is not known, every token with that name counts.
-    SELECT author INTO issuing_author FROM api_tokens AS used, unnest(issuers_of(used)) AS issuer, unnest(authors_of(own)) AS author
-    WHERE is_second AND coalesce(used.id = token, used.name = person) AND is_same_person(issuer, author) LIMIT 1;
+    SELECT author
+    INTO issuing_author
+    FROM api_tokens AS used, unnest(issuers_of(used)) AS issuer, unnest(authors_of(own)) AS author
+    WHERE is_second AND coalesce(used.id = token, used.name = person) AND is_same_person(issuer, author)
+    LIMIT 1;
     IF is_second AND NOT is_identified THEN
         RETURN 'NotIdentified';
     ELSIF is_second AND EXISTS (SELECT FROM unnest(authors_of(own)) AS author WHERE is_same_person(person, author)) THEN
@@ -73,15 +106,25 @@ BEGIN
     ELSIF checksum <> checksum_to_approve(own) THEN
         RETURN 'OtherChecksum';
     END IF;
-    UPDATE kept_files SET approved_by = person, approved_at = clock_timestamp(), approved_by_second_person = is_second, token_issued_by = issuing_author
-    WHERE job_id = ANY (own.id || ARRAY(SELECT id FROM export_jobs WHERE member_of = coalesce(own.replaces_job_id, own.id)
-                                                                     AND replaces_job_id IS NULL AND status IN ('Queued', 'Running')));
+    UPDATE kept_files
+    SET approved_by = person, approved_at = clock_timestamp(), approved_by_second_person = is_second,
+        token_issued_by = issuing_author
+    WHERE job_id = ANY (
+        own.id || ARRAY(
+            SELECT id
+            FROM export_jobs
+            WHERE member_of = coalesce(own.replaces_job_id, own.id)
+              AND replaces_job_id IS NULL
+              AND status IN ('Queued', 'Running')
+        )
+    );
     PERFORM wake_set(coalesce(set_of(own), own.replaces_job_id, own.id));
     -- Beside an unknown outcome, a replacement is not the job that says how its delivery stands.
     PERFORM wake_job(own.id) WHERE own.replaces_job_id IS NOT NULL;
     RETURN 'Approved';
 END $$;
-COMMENT ON FUNCTION approve_with_token IS 'Lets a kept file leave, or all files of a set. Any other result than Approved has changed nothing.';
+COMMENT ON FUNCTION approve_with_token IS
+    'Lets a kept file leave, or all files of a set. Any other result than Approved has changed nothing.';
 REVOKE ALL ON FUNCTION approve_with_token FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION approve_with_token TO waybill_api;
 
@@ -95,7 +138,9 @@ BEGIN
     ELSIF kept.job_id IS NULL THEN
         RETURN;
     END IF;
-    IF (kept.name, (SELECT sha256 FROM uploads WHERE id = kept.upload_id)) <> (changed.expected_file_name, changed.expected_file_sha256) THEN
+    IF (kept.name, (SELECT sha256 FROM uploads WHERE id = kept.upload_id))
+        <> (changed.expected_file_name, changed.expected_file_sha256)
+    THEN
         IF kept.is_fixed THEN
             RAISE EXCEPTION 'job % must send its kept file, and no other', changed.id USING ERRCODE = 'WB009';
         END IF;
@@ -108,8 +153,23 @@ BEGIN
     IF of_set IS NOT NULL AND (set_has_ended(of_set) OR changed.delivery_key <> (
         SELECT (job).delivery_key FROM jobs_of_set(of_set)
         WHERE (job).status <> 'Completed' OR (job).delivery_key = changed.delivery_key ORDER BY place LIMIT 1)) THEN
-        RAISE EXCEPTION 'the file of job % must not leave before the earlier files of its set', changed.id USING ERRCODE = 'WB009';
+        RAISE EXCEPTION 'the file of job % must not leave before the earlier files of its set', changed.id
+            USING ERRCODE = 'WB009';
     END IF;
 END $$;
-COMMENT ON FUNCTION guard_kept_file IS 'Refuses cutoff 2 for a file that is not the approved one, or that would follow a missing file of its set.';
+COMMENT ON FUNCTION guard_kept_file IS
+    'Refuses cutoff 2 for a file that is not the approved one, or that would follow a missing file of its set.';
 REVOKE ALL ON FUNCTION guard_kept_file FROM PUBLIC;
+
+CREATE FUNCTION announce_wait_for_approval(named uuid) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM announce(
+        'job.awaits_approval', job.tenant_id, job.destination_id, job.id,
+        jsonb_build_object('status', 'Queued', 'delivery_key', job.delivery_key)
+    )
+    FROM export_jobs AS job
+    JOIN kept_files AS kept ON kept.job_id = job.id
+    WHERE job.id = named AND awaits_approval(kept);
+END $$;
+COMMENT ON FUNCTION announce_wait_for_approval IS 'Announces a job if its file needs an approval.';
+REVOKE ALL ON FUNCTION announce_wait_for_approval FROM PUBLIC;

@@ -1,24 +1,27 @@
 -- All hosts together stay within the rates and sessions of a destination and of its endpoint.
 
 CREATE VIEW destination_limits AS
-SELECT own.id AS destination_id,
-       ARRAY[own.id] AS members,
-       (own.rules ->> 'sessions')::bigint AS sessions,
+SELECT own.id AS destination_id, ARRAY[own.id] AS members, (own.rules ->> 'sessions')::bigint AS sessions,
        own.rules -> 'rate' AS rate
 FROM destinations AS own
 WHERE own.rules ?| '{sessions,rate}'
 UNION ALL
-SELECT own.id,
-       ARRAY(SELECT id FROM destinations WHERE lower(endpoint) = lower(own.endpoint)),
-       CASE WHEN ruling.one_session_until > statement_timestamp() THEN 1 ELSE (ruling.rules ->> 'endpoint_sessions')::bigint END,
+SELECT own.id, ARRAY(SELECT id FROM destinations WHERE lower(endpoint) = lower(own.endpoint)),
+       CASE
+           WHEN ruling.one_session_until > statement_timestamp() THEN 1
+           ELSE (ruling.rules ->> 'endpoint_sessions')::bigint
+       END,
        ruling.rules -> 'endpoint_rate'
 FROM destinations AS own
 JOIN destinations AS ruling ON lower(ruling.endpoint) = lower(own.endpoint)
 WHERE ruling.rules ?| '{endpoint_sessions,endpoint_rate}' OR ruling.one_session_until > statement_timestamp();
-COMMENT ON VIEW destination_limits IS 'Each limit that applies to a destination, with the destinations that count against it.';
-GRANT SELECT ON destination_limits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+COMMENT ON VIEW destination_limits IS
+    'Each limit that applies to a destination, with the destinations that count against it.';
+GRANT SELECT ON destination_limits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
-CREATE FUNCTION exhausted_rates(destination uuid) RETURNS TABLE (rate jsonb, has_room_at timestamptz) LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION exhausted_rates(destination uuid) RETURNS TABLE (rate jsonb, has_room_at timestamptz)
+LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
     SELECT bound.rate, oldest.recorded_at + period
@@ -29,17 +32,26 @@ BEGIN
                   ORDER BY recorded_at DESC OFFSET (bound.rate ->> 'jobs')::bigint - 1 LIMIT 1) AS oldest
     WHERE bound.destination_id = destination;
 END $$;
-COMMENT ON FUNCTION exhausted_rates IS 'The rates of a destination and of its endpoint that leave no room for a claim now.';
+COMMENT ON FUNCTION exhausted_rates IS
+    'The rates of a destination and of its endpoint that leave no room for a claim now.';
 
 CREATE FUNCTION exhausted_sessions(destination uuid, who uuid) RETURNS bigint LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN (SELECT min(bound.sessions) FROM destination_limits AS bound
-            WHERE bound.destination_id = destination
-              AND bound.sessions <= (SELECT count(*) FROM session_slots AS slot
-                                     WHERE slot.destination_id = ANY (bound.members) AND slot.expires_at >= clock_timestamp()
-                                       AND slot.turn < ALL (SELECT turn FROM session_slots WHERE holder = who)));
+    RETURN (
+        SELECT min(bound.sessions)
+        FROM destination_limits AS bound
+        WHERE bound.destination_id = destination
+          AND bound.sessions <= (
+              SELECT count(*)
+              FROM session_slots AS slot
+              WHERE slot.destination_id = ANY (bound.members)
+                AND slot.expires_at >= clock_timestamp()
+                AND slot.turn < ALL (SELECT turn FROM session_slots WHERE holder = who)
+          )
+    );
 END $$;
-COMMENT ON FUNCTION exhausted_sessions IS 'The limit of sessions that those before this holder have used up, or null if there is room.';
+COMMENT ON FUNCTION exhausted_sessions IS
+    'The limit of sessions that those before this holder have used up, or null if there is room.';
 REVOKE ALL ON FUNCTION exhausted_sessions FROM PUBLIC;
 
 CREATE FUNCTION admit_claim(destination uuid, attempt uuid, seconds float8) RETURNS boolean LANGUAGE plpgsql AS $$
@@ -53,7 +65,8 @@ BEGIN
     END IF;
     RETURN coalesce(public.take_session_slot(destination, attempt, seconds, false), true);
 END $$;
-COMMENT ON FUNCTION admit_claim IS 'True if rates and sessions leave room for a claim. Claims at a limited endpoint take turns until they commit.';
+COMMENT ON FUNCTION admit_claim IS
+    'True if rates and sessions leave room for a claim. Claims at a limited endpoint take turns until they commit.';
 
 -- These functions are volatile, so each statement after the lock sees what the lock's last holder committed.
 CREATE FUNCTION take_session_slot(destination uuid, who uuid, seconds float8, waits boolean) RETURNS boolean
@@ -74,7 +87,9 @@ BEGIN
     END IF;
     RETURN admitted;
 END $$;
-COMMENT ON FUNCTION take_session_slot IS 'Takes or renews a slot. Null: sessions are not limited. False: it is not this holder''s turn; one that waits keeps its place.';
+COMMENT ON FUNCTION take_session_slot IS
+    'Takes or renews a slot. Null: sessions are not limited. False: it is not this holder''s turn; one that waits '
+    'keeps its place.';
 REVOKE ALL ON FUNCTION take_session_slot FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION take_session_slot TO waybill_reconciler, waybill_recovery, waybill_worker;
 
@@ -85,29 +100,50 @@ BEGIN
     PERFORM set_config('synchronous_commit', 'off', true);
     PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 1)) FROM destinations WHERE id = destination;
     -- The claims of other destinations do not queue, so nobody would see them waiting.
-    IF EXISTS (SELECT FROM destination_limits AS bound
-               WHERE bound.destination_id = destination AND bound.sessions IS NOT NULL
-                 AND (cardinality(bound.members) > 1
-                      OR bound.sessions < (SELECT count(*) FROM session_slots WHERE destination_id = destination AND expires_at >= clock_timestamp()))) THEN
+    IF EXISTS (
+        SELECT FROM destination_limits AS bound
+        WHERE bound.destination_id = destination
+          AND bound.sessions IS NOT NULL
+          AND (
+              cardinality(bound.members) > 1
+              OR bound.sessions < (
+                  SELECT count(*)
+                  FROM session_slots
+                  WHERE destination_id = destination AND expires_at >= clock_timestamp()
+              )
+          )
+    ) THEN
         RETURN false;
     END IF;
-    -- The server may allow an account only one session without any rule saying so. Its other destinations would then be refused.
-    IF EXISTS (SELECT FROM destinations AS own JOIN destinations AS other ON lower(other.endpoint) = lower(own.endpoint)
-               WHERE own.id = destination AND other.id <> destination)
-       AND NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = destination AND status = 'Queued' AND attempt_count = 0
-                         AND coalesce(not_before <= clock_timestamp(), true)) THEN
+    -- The server may allow an account only one session without any rule saying so.
+    -- Its other destinations would then be refused.
+    IF EXISTS (
+        SELECT FROM destinations AS own
+        JOIN destinations AS other ON lower(other.endpoint) = lower(own.endpoint)
+        WHERE own.id = destination AND other.id <> destination
+    )
+    AND NOT EXISTS (
+        SELECT FROM export_jobs
+        WHERE destination_id = destination
+          AND status = 'Queued'
+          AND attempt_count = 0
+          AND coalesce(not_before <= clock_timestamp(), true)
+    ) THEN
         RETURN false;
     END IF;
     UPDATE session_slots SET holder = successor, expires_at = clock_timestamp() + make_interval(secs => seconds)
     WHERE holder = who AND expires_at >= clock_timestamp();
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION pass_session_slot IS 'Keeps a slot for an idle session, or gives it to the next attempt of the same host. False if the slot has expired, or if anybody else may need it.';
+COMMENT ON FUNCTION pass_session_slot IS
+    'Keeps a slot for an idle session, or gives it to the next attempt of the same host. False if the slot has '
+    'expired, or if anybody else may need it.';
 REVOKE ALL ON FUNCTION pass_session_slot FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION pass_session_slot TO waybill_worker;
 
-CREATE FUNCTION blame_other_session(destination uuid, asking uuid, worker text, login_seconds float8, idle_seconds float8)
-RETURNS boolean
+CREATE FUNCTION blame_other_session(
+    destination uuid, asking uuid, worker text, login_seconds float8, idle_seconds float8
+) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     was_open boolean;
@@ -136,18 +172,24 @@ BEGIN
     END IF;
     RETURN CASE WHEN may_be_open THEN NULL ELSE false END;
 END $$;
-COMMENT ON FUNCTION blame_other_session IS 'After a refused login: true if that account had just let another of our attempts in, which limits it to one session. Null: others are still trying.';
+COMMENT ON FUNCTION blame_other_session IS
+    'After a refused login: true if that account had just let another of our attempts in, which limits it to one '
+    'session. Null: others are still trying.';
 REVOKE ALL ON FUNCTION blame_other_session FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION blame_other_session TO waybill_reconciler, waybill_recovery, waybill_worker;
 
 CREATE FUNCTION pause_as_asked(destination uuid, wait interval) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     UPDATE destinations
-    SET asked_wait_until = greatest(asked_wait_until, statement_timestamp() + wait), paused_until = greatest(asked_wait_until, statement_timestamp() + wait),
-        pause_failures = greatest(pause_failures, 1), paused_at = statement_timestamp(), probe_job_id = NULL, probe_until = NULL,
+    SET asked_wait_until = greatest(asked_wait_until, statement_timestamp() + wait),
+        paused_until = greatest(asked_wait_until, statement_timestamp() + wait),
+        pause_failures = greatest(pause_failures, 1), paused_at = statement_timestamp(), probe_job_id = NULL,
+        probe_until = NULL,
         one_session_until = greatest(one_session_until, statement_timestamp() + wait + interval '10 minutes')
     WHERE id = destination
 $$;
-COMMENT ON FUNCTION pause_as_asked IS 'Pauses a destination whose server has asked us to wait. Afterwards its jobs go one by one for a while, so that the server can turn away only one of them.';
+COMMENT ON FUNCTION pause_as_asked IS
+    'Pauses a destination whose server has asked us to wait. Afterwards its jobs go one by one for a while, so that '
+    'the server can turn away only one of them.';
 REVOKE ALL ON FUNCTION pause_as_asked FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION pause_as_asked TO waybill_worker;

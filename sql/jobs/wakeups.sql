@@ -4,10 +4,12 @@ CREATE FUNCTION add_wakeup(job uuid, of_priority integer, ready timestamptz) RET
 DECLARE
     message uuid := gen_random_uuid();
 BEGIN
-    INSERT INTO public.outbox (message_id, kind, job_id, created_at) VALUES (message, 'ExportReady', job, clock_timestamp());
+    INSERT INTO public.outbox (message_id, kind, job_id, created_at)
+    VALUES (message, 'ExportReady', job, clock_timestamp());
     INSERT INTO public.outbox_claims (message_id, priority, ready_at) VALUES (message, of_priority, ready);
 END $$;
-COMMENT ON FUNCTION add_wakeup IS 'Adds a wake-up for a job to the outbox, with the rights of its caller. Nothing else writes one.';
+COMMENT ON FUNCTION add_wakeup IS
+    'Adds a wake-up for a job to the outbox, with the rights of its caller. Nothing else writes one.';
 
 CREATE FUNCTION wake_job(job uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN

@@ -2,20 +2,40 @@
 
 CREATE FUNCTION size_of_turn(original uuid, OUT files bigint, OUT row_total bigint) LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    SELECT greatest(count(most), 1), coalesce(sum(most), 0) INTO files, row_total
-    FROM (SELECT tenant_id, delivery_key FROM public.export_jobs WHERE id = original
-          UNION ALL
-          SELECT tenant_id, delivery_key FROM public.export_jobs WHERE member_of = original AND replaces_job_id IS NULL) AS file,
-         LATERAL (SELECT max(coalesce(job.row_count, (SELECT kept.row_count FROM public.kept_files AS kept WHERE job_id = job.id))) AS most
-                  FROM public.export_jobs AS job WHERE (job.tenant_id, job.delivery_key) = (file.tenant_id, file.delivery_key)) AS sent;
+    SELECT greatest(count(most), 1), coalesce(sum(most), 0)
+    INTO files, row_total
+    FROM (
+        SELECT tenant_id, delivery_key
+        FROM public.export_jobs
+        WHERE id = original
+        UNION ALL
+        SELECT tenant_id, delivery_key
+        FROM public.export_jobs
+        WHERE member_of = original AND replaces_job_id IS NULL
+    ) AS file,
+         LATERAL (
+             SELECT max(
+                 coalesce(job.row_count, (SELECT kept.row_count FROM public.kept_files AS kept WHERE job_id = job.id))
+             ) AS most
+             FROM public.export_jobs AS job
+             WHERE (job.tenant_id, job.delivery_key) = (file.tenant_id, file.delivery_key)
+         ) AS sent;
 END $$;
 COMMENT ON FUNCTION size_of_turn IS 'The data files and the rows of a delivery, which may be a set.';
 
-CREATE FUNCTION next_counts(destination uuid, moment timestamptz, number bigint, OUT of_date date, OUT first_file bigint, OUT earlier_rows bigint)
+CREATE FUNCTION next_counts(
+    destination uuid, moment timestamptz, number bigint, OUT of_date date, OUT first_file bigint,
+    OUT earlier_rows bigint
+)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     zone text := (SELECT coalesce(rules ->> 'time_zone', 'UTC') FROM destinations WHERE id = destination);
-    previous turns := (SELECT one FROM turns AS one WHERE destination_id = destination AND serial IS NOT NULL ORDER BY position DESC LIMIT 1);
+    previous turns := (
+        SELECT one
+        FROM turns AS one
+        WHERE destination_id = destination AND serial IS NOT NULL
+        ORDER BY position DESC LIMIT 1
+    );
     size record := size_of_turn(previous.original_job_id);
     lacking bigint := greatest(number - coalesce(previous.serial, 0) - 1, 0);
 BEGIN
@@ -27,15 +47,32 @@ BEGIN
         of_date := (moment AT TIME ZONE zone)::date;
     END;
     earlier_rows := coalesce(previous.rows_before, 0) + size.row_total;
-    first_file := coalesce((SELECT day_serial + (size_of_turn(original_job_id)).files
-                            FROM (SELECT * FROM turns WHERE destination_id = destination AND counted_on = of_date AND serial IS NOT NULL
-                                  ORDER BY position DESC LIMIT 1) AS latest), 1);
+    first_file := coalesce(
+        (
+            SELECT day_serial + (size_of_turn(original_job_id)).files
+            FROM (
+                SELECT *
+                FROM turns
+                WHERE destination_id = destination AND counted_on = of_date AND serial IS NOT NULL
+                ORDER BY position DESC LIMIT 1
+            ) AS latest
+        ),
+        1
+    );
     -- Nothing tells the size of the files that no journal had, so both counts leave room for them.
-    IF was_lost_since(coalesce((SELECT coalesce(delivery_authorized_at, created_at) FROM export_jobs WHERE id = previous.original_job_id), '-infinity')) THEN
+    IF was_lost_since(coalesce(
+        (SELECT coalesce(delivery_authorized_at, created_at) FROM export_jobs WHERE id = previous.original_job_id),
+        '-infinity'
+    ))
+    THEN
         earlier_rows := earlier_rows + (least(lacking, 100) + 1) * greatest(10 * size.row_total, 10000);
-        first_file := first_file + CASE WHEN was_lost_since(of_date::timestamp AT TIME ZONE zone) THEN least(lacking, 10) * size.files ELSE 0 END;
+        first_file := first_file + CASE
+            WHEN was_lost_since(of_date::timestamp AT TIME ZONE zone) THEN least(lacking, 10) * size.files
+            ELSE 0
+        END;
     END IF;
 END $$;
 COMMENT ON FUNCTION next_counts IS 'The counts for a job of this moment that is about to get this serial number.';
 REVOKE ALL ON FUNCTION next_counts FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION next_counts TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+GRANT EXECUTE ON FUNCTION next_counts TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;

@@ -2,9 +2,16 @@
 
 CREATE FUNCTION serial_is_held(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN EXISTS (SELECT FROM public.serial_numbers JOIN public.destinations ON id = destination_id
-                   WHERE id = destination AND rules ? 'serial'
-                     AND (NOT public.history_is_known(NULL, known_system, known_timeline, true) OR public.serial_day_in_doubt(destination) IS NOT NULL));
+    RETURN EXISTS (
+        SELECT FROM public.serial_numbers
+        JOIN public.destinations ON id = destination_id
+        WHERE id = destination
+          AND rules ? 'serial'
+          AND (
+              NOT public.history_is_known(NULL, known_system, known_timeline, true)
+              OR public.serial_day_in_doubt(destination) IS NOT NULL
+          )
+    );
 END $$;
 COMMENT ON FUNCTION serial_is_held IS 'True after a restore, until a person has stated the last number.';
 
@@ -15,36 +22,63 @@ BEGIN
     IF doubted IS NULL THEN
         RETURN NULL;
     END IF;
-    RETURN (SELECT min(needed)
-            FROM public.destinations,
-                 unnest(ARRAY[public.time_in_names(public.turn_holder(destination)),
-                              public.time_in_names((SELECT id FROM public.export_jobs WHERE destination_id = destination AND status = 'Queued'
-                                                    ORDER BY created_at, id LIMIT 1)),
-                              clock_timestamp()]) AS moment,
-                 public.serial_day(rules, moment) AS needed, public.serial_period(rules, needed) AS days
-            WHERE id = destination AND days[1] <= doubted
-              AND NOT EXISTS (SELECT FROM public.spent_serials WHERE destination_id = destination AND day = ANY (days) AND is_confirmed));
+    RETURN (
+        SELECT min(needed)
+        FROM public.destinations,
+             unnest(
+                 ARRAY[
+                     public.time_in_names(public.turn_holder(destination)),
+                     public.time_in_names(
+                         (
+                             SELECT id
+                             FROM public.export_jobs
+                             WHERE destination_id = destination AND status = 'Queued'
+                             ORDER BY created_at, id LIMIT 1
+                         )
+                     ),
+                     clock_timestamp()
+                 ]
+             ) AS moment,
+             public.serial_day(rules, moment) AS needed, public.serial_period(rules, needed) AS days
+        WHERE id = destination
+          AND days[1] <= doubted
+          AND NOT EXISTS (
+              SELECT FROM public.spent_serials WHERE destination_id = destination AND day = ANY (days) AND is_confirmed
+          )
+    );
 END $$;
-COMMENT ON FUNCTION serial_day_in_doubt IS 'Today, or the date of the next job, if a restore may have lost numbers of its period and nobody has stated the last.';
+COMMENT ON FUNCTION serial_day_in_doubt IS
+    'Today, or the date of the next job, if a restore may have lost numbers of its period and nobody has stated the '
+    'last.';
 
-CREATE FUNCTION numbered_deliveries(destination uuid) RETURNS TABLE(job uuid, delivery_key text, serial bigint, is_open boolean, is_fixed boolean, in_doubt boolean)
+CREATE FUNCTION numbered_deliveries(destination uuid)
+RETURNS TABLE(job uuid, delivery_key text, serial bigint, is_open boolean, is_fixed boolean, in_doubt boolean)
 LANGUAGE sql STABLE AS $$
     SELECT original.id, original.delivery_key, turn.serial,
-           turn.released_by IS NULL AND original.purged_at IS NULL AND NOT key.delivered,
-           key.delivered OR key.named,
+           turn.released_by IS NULL AND original.purged_at IS NULL AND NOT key.delivered, key.delivered OR key.named,
            NOT public.history_is_known(NULL, original.known_system, original.known_timeline, true)
     FROM public.turns AS turn
     JOIN public.export_jobs AS original ON original.id = turn.original_job_id
     CROSS JOIN LATERAL (
         SELECT bool_or(status = 'Completed') AS delivered,
-               bool_or(status = 'Running' OR expected_file_name IS NOT NULL OR EXISTS (SELECT FROM public.kept_files WHERE job_id = id)) AS named
-        FROM public.export_jobs WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key) AS key
+               bool_or(
+                   status = 'Running'
+                   OR expected_file_name IS NOT NULL
+                   OR EXISTS (SELECT FROM public.kept_files WHERE job_id = id)
+               ) AS named
+        FROM public.export_jobs
+        WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key
+    ) AS key
     WHERE turn.destination_id = destination AND turn.serial IS NOT NULL
 $$;
-COMMENT ON FUNCTION numbered_deliveries IS 'The deliveries that have a serial number, each by its original job. is_open: it may still be sent. is_fixed: it cannot get another number, because a file with this one is being built or was cleared for delivery. in_doubt: it got the number before a restore, so another file may have had it since.';
+COMMENT ON FUNCTION numbered_deliveries IS
+    'The deliveries that have a serial number, each by its original job. is_open: it may still be sent. is_fixed: it '
+    'cannot get another number, because a file with this one is being built or was cleared for delivery. in_doubt: it '
+    'got the number before a restore, so another file may have had it since.';
 
-CREATE FUNCTION state_last_serial(destination uuid, stated bigint, keep uuid[], renumber uuid[], of_day date, started_again boolean)
-    RETURNS TABLE (obstacle text, job uuid, delivery_key text, serial bigint, is_fixed boolean)
+CREATE FUNCTION state_last_serial(
+    destination uuid, stated bigint, keep uuid[], renumber uuid[], of_day date, started_again boolean
+) RETURNS TABLE (obstacle text, job uuid, delivery_key text, serial bigint, is_fixed boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     today date;
@@ -55,13 +89,22 @@ DECLARE
 BEGIN
     -- The lock of claims, so that no job takes a number meanwhile.
     PERFORM pg_advisory_xact_lock(hashtextextended(destination::text, 2));
-    SELECT serial_day(rules, clock_timestamp()), serial_period(rules, coalesce(of_day, serial_day(rules, clock_timestamp()))),
-           round + started_again::integer, NOT history_is_known(NULL, known_system, known_timeline, true)
+    SELECT serial_day(rules, clock_timestamp()),
+           serial_period(rules, coalesce(of_day, serial_day(rules, clock_timestamp()))), round + started_again::integer,
+           NOT history_is_known(NULL, known_system, known_timeline, true)
     INTO today, days, stated_round, was_restored
-    FROM serial_numbers JOIN destinations ON id = destination_id WHERE id = destination;
+    FROM serial_numbers
+    JOIN destinations ON id = destination_id
+    WHERE id = destination;
     stated_round := coalesce((SELECT in_round FROM highest_serial(destination, days)), stated_round);
-    above := ARRAY(SELECT original_job_id FROM turns AS turn
-                   WHERE destination_id = destination AND round = stated_round AND turn.serial > stated AND (days IS NULL OR day = ANY (days)));
+    above := ARRAY(
+        SELECT original_job_id
+        FROM turns AS turn
+        WHERE destination_id = destination
+          AND round = stated_round
+          AND turn.serial > stated
+          AND (days IS NULL OR day = ANY (days))
+    );
     RETURN QUERY
     SELECT 'too_low', one.job, one.delivery_key, one.serial, one.is_fixed FROM numbered_deliveries(destination) AS one
     WHERE one.job IN (SELECT unnest(above)) AND (one.is_fixed OR NOT one.is_open) ORDER BY one.serial DESC LIMIT 1;
@@ -90,10 +133,14 @@ BEGIN
     END IF;
     UPDATE serial_numbers
     SET last = stated, spent_through = CASE WHEN days IS NULL THEN stated END, round = greatest(round, stated_round),
-        doubted_until = CASE WHEN was_restored THEN today ELSE doubted_until END, known_system = here.system, known_timeline = here.timeline
-    FROM database_history() AS here WHERE destination_id = destination;
+        doubted_until = CASE WHEN was_restored THEN today ELSE doubted_until END, known_system = here.system,
+        known_timeline = here.timeline
+    FROM database_history() AS here
+    WHERE destination_id = destination;
     PERFORM wake_next(destination);
 END $$;
-COMMENT ON FUNCTION state_last_serial IS 'Records a person''s word on the last number that was used, in the period of a day if the counter has `reset`. It returns the deliveries that are in the way, or else those that lose their numbers.';
+COMMENT ON FUNCTION state_last_serial IS
+    'Records a person''s word on the last number that was used, in the period of a day if the counter has `reset`. It '
+    'returns the deliveries that are in the way, or else those that lose their numbers.';
 REVOKE ALL ON FUNCTION state_last_serial FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION state_last_serial TO waybill_api;

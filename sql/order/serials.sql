@@ -1,12 +1,21 @@
 -- No two files that may have arrived have the same serial number in one period.
 
-CREATE FUNCTION time_in_names(job uuid) RETURNS timestamptz LANGUAGE sql STABLE
-RETURN (SELECT coalesce(original.occurrence, original.created_at)
-        FROM export_jobs AS own JOIN export_jobs AS original ON original.id = coalesce(own.replaces_job_id, own.id) WHERE own.id = job);
-COMMENT ON FUNCTION time_in_names IS 'The time that {date} and {time} show in the names of a job. The claim gives plugins the same.';
+CREATE FUNCTION time_in_names(job uuid) RETURNS timestamptz
+LANGUAGE sql STABLE
+RETURN (
+    SELECT coalesce(original.occurrence, original.created_at)
+    FROM export_jobs AS own
+    JOIN export_jobs AS original ON original.id = coalesce(own.replaces_job_id, own.id)
+    WHERE own.id = job
+);
+COMMENT ON FUNCTION time_in_names IS
+    'The time that {date} and {time} show in the names of a job. The claim gives plugins the same.';
 
-CREATE FUNCTION serial_day(rules jsonb, moment timestamptz) RETURNS date LANGUAGE sql STABLE
-RETURN CASE WHEN rules -> 'counting' ? 'reset' THEN (moment AT TIME ZONE coalesce(rules ->> 'time_zone', 'UTC'))::date END;
+CREATE FUNCTION serial_day(rules jsonb, moment timestamptz) RETURNS date
+LANGUAGE sql STABLE
+RETURN CASE
+    WHEN rules -> 'counting' ? 'reset' THEN (moment AT TIME ZONE coalesce(rules ->> 'time_zone', 'UTC'))::date
+END;
 COMMENT ON FUNCTION serial_day IS 'The date of a moment at a destination. Null unless its counter has `reset`.';
 
 CREATE FUNCTION serial_period(rules jsonb, day date) RETURNS date[] LANGUAGE sql STABLE
@@ -15,20 +24,35 @@ RETURN (SELECT array_agg(one::date ORDER BY one)
              date_trunc(unit, day::timestamp) AS start,
              generate_series(start, start + ('1 ' || unit)::interval - interval '1 day', interval '1 day') AS one
         WHERE reset = rules #>> '{counting,reset}');
-COMMENT ON FUNCTION serial_period IS 'The days that share their numbers with this one. Null unless the counter has `reset`.';
+COMMENT ON FUNCTION serial_period IS
+    'The days that share their numbers with this one. Null unless the counter has `reset`.';
 
-CREATE FUNCTION serial_limit(rules jsonb, manifest jsonb) RETURNS bigint LANGUAGE sql IMMUTABLE
-RETURN least((rules #>> '{counting,last}')::bigint,
-             CASE WHEN (manifest ->> 'serial_digits')::integer BETWEEN 1 AND 18 THEN repeat('9', (manifest ->> 'serial_digits')::integer)::bigint END);
-COMMENT ON FUNCTION serial_limit IS 'The highest number that `last` and the digits of {serial:N} allow, if either is set.';
+CREATE FUNCTION serial_limit(rules jsonb, manifest jsonb) RETURNS bigint
+LANGUAGE sql IMMUTABLE
+RETURN least(
+    (rules #>> '{counting,last}')::bigint,
+    CASE
+        WHEN (manifest ->> 'serial_digits')::integer BETWEEN 1 AND 18
+            THEN repeat('9', (manifest ->> 'serial_digits')::integer)::bigint
+    END
+);
+COMMENT ON FUNCTION serial_limit IS
+    'The highest number that `last` and the digits of {serial:N} allow, if either is set.';
 
-CREATE FUNCTION highest_serial(destination uuid, days date[], OUT in_round integer, OUT number bigint) LANGUAGE sql STABLE AS $$
+CREATE FUNCTION highest_serial(destination uuid, days date[], OUT in_round integer, OUT number bigint)
+LANGUAGE sql STABLE AS $$
     SELECT highest.round, highest.serial
     FROM unnest(days) AS one (day),
-         LATERAL (SELECT round, serial FROM public.turns WHERE destination_id = destination AND day = one.day AND serial IS NOT NULL
-                  ORDER BY round DESC, serial DESC LIMIT 1) AS highest
+         LATERAL (
+             SELECT round, serial
+             FROM public.turns
+             WHERE destination_id = destination AND day = one.day AND serial IS NOT NULL
+             ORDER BY round DESC, serial DESC LIMIT 1
+         ) AS highest
     UNION ALL
-    SELECT round, through FROM public.spent_serials WHERE destination_id = destination AND day = ANY (days)
+    SELECT round, through
+    FROM public.spent_serials
+    WHERE destination_id = destination AND day = ANY (days)
     ORDER BY 1 DESC, 2 DESC LIMIT 1
 $$;
 COMMENT ON FUNCTION highest_serial IS 'The last number that a period has used, or nulls.';
@@ -39,8 +63,12 @@ DECLARE
     counter record;
     days date[];
 BEGIN
-    SELECT round, last, rules, (rules #>> '{serial,first}')::bigint AS first, public.serial_limit(rules, manifest) AS most INTO counter
-    FROM public.serial_numbers JOIN public.destinations ON id = destination_id WHERE id = destination;
+    SELECT round, last, rules, (rules #>> '{serial,first}')::bigint AS first,
+           public.serial_limit(rules, manifest) AS most
+    INTO counter
+    FROM public.serial_numbers
+    JOIN public.destinations ON id = destination_id
+    WHERE id = destination;
     IF of_day IS NULL THEN
         in_round := counter.round;
         previous := counter.last;
@@ -61,11 +89,16 @@ BEGIN
         END IF;
     END IF;
     -- A period never repeats a number. So it goes round only if it began high, which happens when `reset` is new.
-    IF EXISTS (SELECT FROM public.turns WHERE destination_id = destination AND day = ANY (days) AND round = in_round - 1 AND serial = number) THEN
+    IF EXISTS (
+        SELECT FROM public.turns
+        WHERE destination_id = destination AND day = ANY (days) AND round = in_round - 1 AND serial = number
+    ) THEN
         number := NULL;
     END IF;
 END $$;
-COMMENT ON FUNCTION next_serial IS 'The number for the next job of a day, which is null if its period has none left. of_day is what serial_day returns.';
+COMMENT ON FUNCTION next_serial IS
+    'The number for the next job of a day, which is null if its period has none left. of_day is what serial_day '
+    'returns.';
 
 CREATE FUNCTION give_back_serial(turn turns) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
@@ -85,16 +118,27 @@ BEGIN
         ON CONFLICT (destination_id, day) DO UPDATE SET round = excluded.round, through = excluded.through
         WHERE (spent.round, spent.through) < (excluded.round, excluded.through);
         RETURN false;
-    ELSIF EXISTS (SELECT FROM highest_serial(turn.destination_id, days) WHERE (in_round, number) > (turn.round, turn.serial))
-          OR EXISTS (SELECT FROM spent_serials
-                     WHERE destination_id = turn.destination_id AND day = ANY (days) AND (round, through) = (turn.round, turn.serial)) THEN
+    ELSIF EXISTS (
+        SELECT FROM highest_serial(turn.destination_id, days) WHERE (in_round, number) > (turn.round, turn.serial)
+    )
+       OR EXISTS (
+           SELECT FROM spent_serials
+           WHERE destination_id = turn.destination_id
+             AND day = ANY (days)
+             AND (round, through) = (turn.round, turn.serial)
+       )
+    THEN
         RETURN false;
     END IF;
-    UPDATE serial_numbers SET last = last - 1
-    WHERE destination_id = turn.destination_id AND (round, last) = (turn.round, turn.serial) AND coalesce(spent_through < last, true);
+    UPDATE serial_numbers
+    SET last = last - 1
+    WHERE destination_id = turn.destination_id
+      AND (round, last) = (turn.round, turn.serial)
+      AND coalesce(spent_through < last, true);
     RETURN FOUND OR days IS NOT NULL;
 END $$;
-COMMENT ON FUNCTION give_back_serial IS 'Lets the next job have a turn''s number, unless a file with it may have arrived.';
+COMMENT ON FUNCTION give_back_serial IS
+    'Lets the next job have a turn''s number, unless a file with it may have arrived.';
 REVOKE ALL ON FUNCTION give_back_serial FROM PUBLIC;
 
 CREATE FUNCTION follow_counting() RETURNS trigger
@@ -116,37 +160,70 @@ BEGIN
         WHERE job.id = original_job_id AND turns.destination_id = NEW.id AND day IS NULL AND serial IS NOT NULL
           AND job.created_at > clock_timestamp() - interval '400 days';
         INSERT INTO spent_serials
-        SELECT NEW.id, today, round, last, false FROM serial_numbers WHERE destination_id = NEW.id AND last = spent_through
-        ON CONFLICT (destination_id, day) DO UPDATE SET round = excluded.round, through = excluded.through;
+        SELECT NEW.id, today, round, last, false
+        FROM serial_numbers
+        WHERE destination_id = NEW.id AND last = spent_through
+        ON CONFLICT (destination_id, day) DO UPDATE
+        SET round = excluded.round, through = excluded.through;
         UPDATE serial_numbers SET spent_through = NULL WHERE destination_id = NEW.id;
     ELSE
-        -- The counter goes on from the latest period. Earlier periods have had the numbers that follow, so a new round begins.
+        -- The counter goes on from the latest period.
+        -- Earlier periods have had the numbers that follow, so a new round begins.
         UPDATE serial_numbers
         SET round = round + 1,
-            last = (SELECT number FROM highest_serial(NEW.id, serial_period(OLD.rules, greatest(
-                        (SELECT max(day) FROM turns WHERE destination_id = NEW.id AND day IS NOT NULL AND serial IS NOT NULL),
-                        (SELECT max(day) FROM spent_serials WHERE destination_id = NEW.id)))))
+            last = (
+                SELECT number
+                FROM highest_serial(
+                    NEW.id,
+                    serial_period(
+                        OLD.rules,
+                        greatest(
+                            (
+                                SELECT max(day)
+                                FROM turns
+                                WHERE destination_id = NEW.id AND day IS NOT NULL AND serial IS NOT NULL
+                            ),
+                            (SELECT max(day) FROM spent_serials WHERE destination_id = NEW.id)
+                        )
+                    )
+                )
+            )
         WHERE destination_id = NEW.id;
     END IF;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION follow_counting IS 'Carries a counter over when it gains or loses `reset`, so that its next number follows its last.';
+COMMENT ON FUNCTION follow_counting IS
+    'Carries a counter over when it gains or loses `reset`, so that its next number follows its last.';
 
-CREATE TRIGGER follow_counting AFTER INSERT OR UPDATE OF rules ON destinations FOR EACH ROW EXECUTE FUNCTION follow_counting();
+CREATE TRIGGER follow_counting AFTER INSERT OR UPDATE OF rules ON destinations
+FOR EACH ROW
+EXECUTE FUNCTION follow_counting();
 
 CREATE VIEW counters_running_out AS
 SELECT id AS destination_id, most, remaining
-FROM destinations JOIN serial_numbers ON destination_id = id, serial_limit(rules, manifest) AS most,
-     next_serial(id, serial_day(rules, clock_timestamp())) AS next,
-     greatest(most - next.number + 1, 0) AS remaining, ceil((most - (rules #>> '{serial,first}')::bigint + 1) / 10.0) AS tenth
-WHERE enabled AND rules ? 'serial' AND most IS NOT NULL
-  AND CASE WHEN rules -> 'counting' ? 'reset' THEN remaining <= tenth
-           WHEN rules ? 'counting' THEN false
-           ELSE remaining <= greatest(least(tenth, 100), 0)
-                -- The last 30 days have used as many numbers as are left.
-                OR time_in_names((SELECT original_job_id FROM turns
-                                  WHERE destination_id = destinations.id AND day IS NULL AND round = next.in_round AND serial = next.number - remaining))
-                   > clock_timestamp() - interval '30 days' END;
+FROM destinations
+JOIN serial_numbers ON destination_id = id, serial_limit(rules, manifest) AS most,
+    next_serial(id, serial_day(rules, clock_timestamp())) AS next, greatest(most - next.number + 1, 0) AS remaining,
+    ceil((most - (rules #>> '{serial,first}')::bigint + 1) / 10.0) AS tenth
+WHERE enabled
+  AND rules ? 'serial'
+  AND most IS NOT NULL
+  AND CASE
+      WHEN rules -> 'counting' ? 'reset' THEN remaining <= tenth
+      WHEN rules ? 'counting' THEN false
+      ELSE remaining <= greatest(least(tenth, 100), 0)
+          -- The last 30 days have used as many numbers as are left.
+          OR time_in_names(
+              (
+                  SELECT original_job_id
+                  FROM turns
+                  WHERE destination_id = destinations.id
+                    AND day IS NULL
+                    AND round = next.in_round
+                    AND serial = next.number - remaining
+              )
+          ) > clock_timestamp() - interval '30 days'
+  END;
 COMMENT ON VIEW counters_running_out IS 'Counters with few numbers left, in all or in the present period.';
-GRANT SELECT ON counters_running_out TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
-    waybill_worker;
+GRANT SELECT ON counters_running_out TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;

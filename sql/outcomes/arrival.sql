@@ -7,24 +7,44 @@ BEGIN
                    WHEN job.purged_at IS NOT NULL THEN 'purged' END;
     IF reason IS NULL THEN
         reason := CASE
-            WHEN EXISTS (SELECT FROM public.export_attempt_events AS event
-                         WHERE event.job_id = job.id AND event.attempt_id = job.attempt_id
-                           AND (event.detail @> '{"conclusion": "temporary_taken"}'
-                                OR event.detail @> '{"proof": {"code": "temporary_taken"}}')) THEN 'temporary_taken'
+            WHEN EXISTS (
+                SELECT FROM public.export_attempt_events AS event
+                WHERE event.job_id = job.id
+                  AND event.attempt_id = job.attempt_id
+                  AND (
+                      event.detail @> '{"conclusion": "temporary_taken"}'
+                      OR event.detail @> '{"proof": {"code": "temporary_taken"}}'
+                  )
+            ) THEN 'temporary_taken'
             WHEN NOT public.history_is_known(job.id, job.known_system, job.known_timeline, true) THEN 'history_lost'
             WHEN job.status = 'Completed' THEN 'stated'
             WHEN job.status IN ('Delivering', 'OutcomeUnknown') THEN 'unsettled'
             WHEN job.failure_reason = 'OriginalDelivered' THEN 'found'
-            WHEN EXISTS (SELECT FROM public.export_attempt_events WHERE job_id = job.id AND detail @? '$.acknowledgments[*].says') THEN 'answered' END;
+            WHEN EXISTS (
+                SELECT FROM public.export_attempt_events WHERE job_id = job.id AND detail @? '$.acknowledgments[*].says'
+            ) THEN 'answered'
+        END;
     END IF;
-    arrival := CASE WHEN job.status = 'Completed' THEN 'certainly' WHEN reason IS NOT NULL THEN 'possibly' ELSE 'never' END;
+    arrival := CASE
+        WHEN job.status = 'Completed' THEN 'certainly'
+        WHEN reason IS NOT NULL THEN 'possibly'
+        ELSE 'never'
+    END;
 END $$;
-COMMENT ON FUNCTION arrival_of IS 'Whether a job shows that its delivery has never, possibly or certainly arrived, and the first reason for that.';
+COMMENT ON FUNCTION arrival_of IS
+    'Whether a job shows that its delivery has never, possibly or certainly arrived, and the first reason for that.';
 
 CREATE FUNCTION arrival_of_delivery(tenant uuid, key text) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN (SELECT CASE WHEN bool_or(arrival = 'certainly') THEN 'certainly' WHEN bool_or(arrival = 'possibly') THEN 'possibly' ELSE 'never' END
-            FROM public.export_jobs AS job, public.arrival_of(job) WHERE job.tenant_id = tenant AND job.delivery_key = key);
+    RETURN (
+        SELECT CASE
+            WHEN bool_or(arrival = 'certainly') THEN 'certainly'
+            WHEN bool_or(arrival = 'possibly') THEN 'possibly'
+            ELSE 'never'
+        END
+        FROM public.export_jobs AS job, public.arrival_of(job)
+        WHERE job.tenant_id = tenant AND job.delivery_key = key
+    );
 END $$;
 COMMENT ON FUNCTION arrival_of_delivery IS 'The strongest answer of arrival_of among the jobs of a delivery key.';
 
@@ -32,45 +52,50 @@ CREATE FUNCTION may_have_arrived(job export_jobs) RETURNS boolean LANGUAGE plpgs
 BEGIN
     RETURN coalesce((public.arrival_of(job)).reason IN ('fence', 'purged', 'temporary_taken', 'history_lost'), false);
 END $$;
-COMMENT ON FUNCTION may_have_arrived IS 'True if this very job may have published. Files and answers are weighed against these jobs, and no others.';
-
-CREATE FUNCTION is_unsent(failed export_jobs) RETURNS boolean
-LANGUAGE plpgsql STABLE AS $$
-BEGIN
-    RETURN failed.status = 'Failed'
-       AND failed.failure_reason IN ('BuildFailed', 'AttemptsExhausted', 'NotDelivered')
-       AND NOT EXISTS (SELECT FROM public.turns
-                       WHERE original_job_id = coalesce(failed.replaces_job_id, failed.id) AND released_by IS NOT NULL)
-       AND NOT public.set_has_ended(public.set_of(failed))
-       -- A later resend has taken its place.
-       AND NOT EXISTS (SELECT FROM public.export_jobs AS later WHERE resends = failed.resends AND public.follows_resend(later, failed))
-       AND NOT EXISTS (SELECT FROM public.export_jobs
-                       WHERE tenant_id = failed.tenant_id AND delivery_key = failed.delivery_key AND created_at > failed.created_at)
-       AND public.arrival_of_delivery(failed.tenant_id, failed.delivery_key) = 'never';
-END $$;
-COMMENT ON FUNCTION is_unsent IS 'True if this is the latest job of its key and has failed, no file of the key may have arrived, and the partner has said nothing about it.';
+COMMENT ON FUNCTION may_have_arrived IS
+    'True if this very job may have published. Files and answers are weighed against these jobs, and no others.';
 
 CREATE FUNCTION open_attempts(tenant uuid, key text)
     RETURNS TABLE (job_id uuid, attempt_id uuid, status text, publish_intended_at timestamptz) LANGUAGE sql STABLE
 BEGIN ATOMIC
     SELECT job.id, job.attempt_id, job.status, job.publish_intended_at
     FROM export_jobs AS job
-    WHERE job.tenant_id = tenant AND job.delivery_key = key
-      AND (job.status IN ('Queued', 'Running', 'Delivering')
-           OR (job.attempt_id IS NOT NULL
-               AND (job.publish_intended_at IS NOT NULL
-                    OR NOT history_is_known(job.id, job.known_system, job.known_timeline, true))
-               -- An attempt publishes at most once, so it is over if the partner has refused that publish.
-               AND NOT EXISTS (SELECT FROM export_attempt_events AS event
-                               WHERE event.job_id = job.id AND event.attempt_id = job.attempt_id AND job.status = 'Failed'
-                                 AND event.kind = 'Finished' AND event.detail @> '{"proof": {"code": "refused_and_unchanged"}}')
-               AND NOT EXISTS (SELECT FROM export_attempt_events AS event
-                               WHERE event.job_id = job.id AND event.attempt_id = job.attempt_id
-                                 AND event.kind = 'DeliveryEvidence'
-                                 AND (event.detail @> '{"temporary_removed": true}'
-                                      OR event.detail @> '{"evidence": "removal_answered", "answer": "acknowledged"}'))));
+    WHERE job.tenant_id = tenant
+      AND job.delivery_key = key
+      AND (
+          job.status IN ('Queued', 'Running', 'Delivering')
+          OR (
+              job.attempt_id IS NOT NULL
+              AND (
+                  job.publish_intended_at IS NOT NULL
+                  OR NOT history_is_known(job.id, job.known_system, job.known_timeline, true)
+              )
+              -- An attempt publishes at most once, so it is over if the partner has refused that publish.
+              AND NOT EXISTS (
+                  SELECT FROM export_attempt_events AS event
+                  WHERE event.job_id = job.id
+                    AND event.attempt_id = job.attempt_id
+                    AND job.status = 'Failed'
+                    AND event.kind = 'Finished'
+                    AND event.detail @> '{"proof": {"code": "refused_and_unchanged"}}'
+              )
+              AND NOT EXISTS (
+                  SELECT FROM export_attempt_events AS event
+                  WHERE event.job_id = job.id
+                    AND event.attempt_id = job.attempt_id
+                    AND event.kind = 'DeliveryEvidence'
+                    AND (
+                        event.detail @> '{"temporary_removed": true}'
+                        OR event.detail @> '{"evidence": "removal_answered", "answer": "acknowledged"}'
+                    )
+              )
+          )
+      );
 END;
-COMMENT ON FUNCTION open_attempts IS 'Attempts of a delivery key that may still bring its file to the partner: they have not ended, or they passed the publish fence (or may have, in a database that lost commits) and neither a refusal nor the removal of their temporary file is confirmed.';
+COMMENT ON FUNCTION open_attempts IS
+    'Attempts of a delivery key that may still bring its file to the partner: they have not ended, or they passed the '
+    'publish fence (or may have, in a database that lost commits) and neither a refusal nor the removal of their '
+    'temporary file is confirmed.';
 
 CREATE FUNCTION spent_attempts(job uuid, attempt_count integer) RETURNS integer LANGUAGE sql STABLE
 BEGIN ATOMIC
@@ -78,4 +103,5 @@ BEGIN ATOMIC
     FROM export_attempt_events AS event
     WHERE event.job_id = job AND event.kind = 'ReleasedByWorker' AND event.detail @> '{"uncounted": true}';
 END;
-COMMENT ON FUNCTION spent_attempts IS 'The claims of a job that count against max_attempts: all but those that a host gave back for a reason of its own.';
+COMMENT ON FUNCTION spent_attempts IS
+    'The claims of a job that count against max_attempts: all but those that a host gave back for a reason of its own.';

@@ -1,6 +1,7 @@
 -- Evidence settles an outcome only if it can be about no other job.
 
-CREATE FUNCTION evidence_is_unambiguous(job export_jobs, evidence_kind text) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION evidence_is_unambiguous(job export_jobs, evidence_kind text) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN CASE evidence_kind
         WHEN 'attempt' THEN true
@@ -14,7 +15,10 @@ BEGIN
               AND public.may_have_arrived(other))
         ELSE false END;
 END $$;
-COMMENT ON FUNCTION evidence_is_unambiguous IS 'True if evidence of this kind cannot be about another job of the delivery key. Evidence that names the attempt (attempt) never can. A checksum (content) can if another job may have arrived with the same content, and a listing (listing) can if any other job may have arrived.';
+COMMENT ON FUNCTION evidence_is_unambiguous IS
+    'True if evidence of this kind cannot be about another job of the delivery key. Evidence that names the attempt '
+    '(attempt) never can. A checksum (content) can if another job may have arrived with the same content, and a '
+    'listing (listing) can if any other job may have arrived.';
 
 CREATE FUNCTION place_look() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
@@ -31,5 +35,8 @@ FROM looks AS look, jsonb_array_elements_text(look.last_found -> 'not_understood
 WHERE look.last_found ? 'not_understood'
   AND (look.ended_at IS NULL OR look.ended_at > statement_timestamp() - interval '7 days')
 ORDER BY look.destination_id, subject, look.job_id DESC;
-COMMENT ON VIEW unclear_answers IS 'Files that fit the pattern of the partner''s answers and count for no delivery, each once, with the newest job whose latest look saw it. A file leaves the view when the looks no longer find it, or a week after the last look.';
-GRANT SELECT ON unclear_answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+COMMENT ON VIEW unclear_answers IS
+    'Files that fit the pattern of the partner''s answers and count for no delivery, each once, with the newest job '
+    'whose latest look saw it. A file leaves the view when the looks no longer find it, or a week after the last look.';
+GRANT SELECT ON unclear_answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;

@@ -2,25 +2,35 @@
 
 CREATE FUNCTION job_ahead_for_name(job export_jobs, final_name text) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    -- A destination that keeps the order has a line already. And those who wait for a name wait for the key that holds it.
+    -- A destination that keeps the order has a line already.
+    -- And those who wait for a name wait for the key that holds it.
     IF EXISTS (SELECT FROM public.destinations WHERE id = job.destination_id AND rules ? 'in_order')
-       OR EXISTS (SELECT FROM public.final_names WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key) THEN
+       OR EXISTS (SELECT FROM public.final_names WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key)
+    THEN
         RETURN NULL;
     END IF;
-    RETURN (SELECT job_id FROM public.name_waits
-            WHERE destination_id = job.destination_id AND name = final_name AND (due_at, job_id) < (public.first_due(job), job.id)
-            ORDER BY due_at, job_id LIMIT 1);
+    RETURN (
+        SELECT job_id
+        FROM public.name_waits
+        WHERE destination_id = job.destination_id
+          AND name = final_name
+          AND (due_at, job_id) < (public.first_due(job), job.id)
+        ORDER BY due_at, job_id LIMIT 1
+    );
 END $$;
 COMMENT ON FUNCTION job_ahead_for_name IS 'The oldest job that waits for this name, if it is older than the given job.';
 
 CREATE FUNCTION wait_for_name(job uuid, attempt uuid, final_name text, seen jsonb, delay double precision) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     INSERT INTO name_waits (job_id, destination_id, name, due_at, attempt_count, file, next_check_at)
-    SELECT id, destination_id, final_name, first_due(own), attempt_count, seen, clock_timestamp() + make_interval(secs => delay)
-    FROM export_jobs AS own WHERE id = job AND attempt_id = attempt AND status = 'Running' FOR SHARE
+    SELECT id, destination_id, final_name, first_due(own), attempt_count, seen,
+           clock_timestamp() + make_interval(secs => delay)
+    FROM export_jobs AS own
+    WHERE id = job AND attempt_id = attempt AND status = 'Running'
+    FOR SHARE
     ON CONFLICT (job_id) DO UPDATE
-    SET name = excluded.name, attempt_count = excluded.attempt_count, file = excluded.file, checks = 1, checked_at = excluded.checked_at,
-        next_check_at = excluded.next_check_at
+    SET name = excluded.name, attempt_count = excluded.attempt_count, file = excluded.file, checks = 1,
+        checked_at = excluded.checked_at, next_check_at = excluded.next_check_at
 $$;
 COMMENT ON FUNCTION wait_for_name IS 'Puts a job into the line for a name, while this attempt owns it.';
 REVOKE ALL ON FUNCTION wait_for_name FROM PUBLIC;
@@ -28,7 +38,9 @@ GRANT EXECUTE ON FUNCTION wait_for_name TO waybill_worker;
 
 CREATE FUNCTION prolong_name_wait(job uuid, delay double precision) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    UPDATE name_waits SET checks = checks + 1, checked_at = clock_timestamp(), next_check_at = clock_timestamp() + make_interval(secs => delay)
+    UPDATE name_waits
+    SET checks = checks + 1, checked_at = clock_timestamp(),
+        next_check_at = clock_timestamp() + make_interval(secs => delay)
     WHERE job_id = job
 $$;
 COMMENT ON FUNCTION prolong_name_wait IS 'Records that the file is still there, and when to ask again.';
@@ -42,10 +54,16 @@ BEGIN
     DELETE FROM name_waits WHERE job_id = changed.id RETURNING * INTO ended;
     IF FOUND THEN
         PERFORM wake_job(job_id)
-        FROM (SELECT job_id FROM name_waits WHERE destination_id = ended.destination_id AND name = ended.name ORDER BY due_at, job_id LIMIT 1) AS oldest;
+        FROM (
+            SELECT job_id
+            FROM name_waits
+            WHERE destination_id = ended.destination_id AND name = ended.name
+            ORDER BY due_at, job_id LIMIT 1
+        ) AS oldest;
     END IF;
 END $$;
-COMMENT ON FUNCTION end_name_wait IS 'Takes a job out of the line for its name, and wakes the next. An edit may give the job another name.';
+COMMENT ON FUNCTION end_name_wait IS
+    'Takes a job out of the line for its name, and wakes the next. An edit may give the job another name.';
 REVOKE ALL ON FUNCTION end_name_wait FROM PUBLIC;
 
 CREATE FUNCTION name_wait_conditions(job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
@@ -53,10 +71,13 @@ DECLARE
     wait public.name_waits;
     waiter public.export_jobs;
 BEGIN
-    IF job.status <> 'Queued' OR NOT EXISTS (SELECT FROM public.name_waits WHERE destination_id = job.destination_id) THEN
+    IF job.status <> 'Queued' OR NOT EXISTS (SELECT FROM public.name_waits WHERE destination_id = job.destination_id)
+    THEN
         RETURN '{}';
     END IF;
-    SELECT * INTO wait FROM public.name_waits WHERE job_id = ANY (job.id || ARRAY(SELECT id FROM public.export_jobs WHERE member_of = job.id));
+    SELECT * INTO wait
+    FROM public.name_waits
+    WHERE job_id = ANY (job.id || ARRAY(SELECT id FROM public.export_jobs WHERE member_of = job.id));
     SELECT * INTO waiter FROM public.export_jobs WHERE id = wait.job_id;
     IF waiter.status IS DISTINCT FROM 'Queued' THEN
         RETURN '{}';
@@ -67,12 +88,17 @@ BEGIN
         'ahead', (SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'status', status)
                   FROM public.export_jobs WHERE id = (SELECT public.job_ahead_for_name(waiter, wait.name)))));
 END $$;
-COMMENT ON FUNCTION name_wait_conditions IS 'What the wait for a name adds to a queued job''s conditions. The job of a set waits with its members.';
+COMMENT ON FUNCTION name_wait_conditions IS
+    'What the wait for a name adds to a queued job''s conditions. The job of a set waits with its members.';
 
-CREATE VIEW long_name_waits AS
-SELECT 'name_taken' AS kind, job.destination_id, job.id AS job_id, owed_key(job) AS subject, file ->> 'why' AS why
-FROM name_waits AS wait JOIN export_jobs AS job ON job.id = wait.job_id JOIN destinations ON destinations.id = job.destination_id
-WHERE job.status = 'Queued' AND enabled AND file IS NOT NULL AND wait.attempt_count = job.attempt_count
-  AND since < clock_timestamp() - interval '1 hour' AND job_ahead_for_name(job, wait.name) IS NULL;
-COMMENT ON VIEW long_name_waits IS 'The first job of each line, once it has waited an hour for the partner to take our previous file.';
-GRANT SELECT ON long_name_waits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+-- The file of a resend is as old as that of the first delivery.
+CREATE FUNCTION first_due(job export_jobs) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT greatest(created_at, not_before)
+        FROM public.export_jobs
+        WHERE id = coalesce(job.resends, job.replaces_job_id, job.id)
+    );
+END $$;
+COMMENT ON FUNCTION first_due IS
+    'When the original of this job''s key could start. Of two deliveries, the one with the later time is the newer.';

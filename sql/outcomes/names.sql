@@ -14,27 +14,37 @@ CREATE FUNCTION name_is_handed_on(held final_names) RETURNS boolean LANGUAGE sql
     RETURN EXISTS (SELECT FROM export_jobs AS holder
                    JOIN destinations AS destination ON destination.id = holder.destination_id
                    WHERE holder.id = held.job_id AND destination.contract @> '{"names_reused": true}');
-COMMENT ON FUNCTION name_is_handed_on IS 'True if the contract of its holder lets another key use this name afterwards.';
+COMMENT ON FUNCTION name_is_handed_on IS
+    'True if the contract of its holder lets another key use this name afterwards.';
 
 CREATE FUNCTION guard_final_names() RETURNS trigger
 LANGUAGE plpgsql AS $$
 BEGIN
     -- Overlapping name spaces have a row each, so no row's lock puts their writers in order.
     PERFORM pg_advisory_xact_lock(hashtext(NEW.directory), hashtext(NEW.folded_name));
-    IF EXISTS (SELECT FROM public.final_names AS held
-               WHERE held.folded_name = NEW.folded_name AND held.directory = NEW.directory
-                 AND public.name_spaces_overlap(held.endpoint, NEW.endpoint)
-                 AND (held.tenant_id, held.delivery_key) <> (NEW.tenant_id, NEW.delivery_key)
-                 AND (public.name_is_busy(held)
-                      OR NOT ((NEW.reused AND public.name_is_handed_on(held))
-                              -- A resend takes the name of the delivery that it repeats.
-                              OR (SELECT coalesce(resends, replaces_job_id, id) FROM public.export_jobs WHERE id = NEW.job_id)
-                                 = (SELECT coalesce(resends, replaces_job_id, id) FROM public.export_jobs WHERE id = held.job_id)))) THEN
+    IF EXISTS (
+        SELECT FROM public.final_names AS held
+        WHERE held.folded_name = NEW.folded_name
+          AND held.directory = NEW.directory
+          AND public.name_spaces_overlap(held.endpoint, NEW.endpoint)
+          AND (held.tenant_id, held.delivery_key) <> (NEW.tenant_id, NEW.delivery_key)
+          AND (
+              public.name_is_busy(held)
+              OR NOT (
+                  (NEW.reused AND public.name_is_handed_on(held))
+                  -- A resend takes the name of the delivery that it repeats.
+                  OR (SELECT coalesce(resends, replaces_job_id, id) FROM public.export_jobs WHERE id = NEW.job_id)
+                      = (SELECT coalesce(resends, replaces_job_id, id) FROM public.export_jobs WHERE id = held.job_id)
+              )
+          )
+    ) THEN
         RAISE EXCEPTION 'the final name is held by another delivery' USING ERRCODE = 'WB006';
     END IF;
     RETURN NEW;
 END $$;
-COMMENT ON FUNCTION guard_final_names IS 'Hands a final name to another delivery key only where both contracts say that names are reused, and every job of its holder is settled.';
+COMMENT ON FUNCTION guard_final_names IS
+    'Hands a final name to another delivery key only where both contracts say that names are reused, and every job of '
+    'its holder is settled.';
 
 CREATE TRIGGER guard_update BEFORE UPDATE ON final_names FOR EACH ROW EXECUTE FUNCTION guard_final_names();
 
@@ -43,11 +53,14 @@ CREATE TRIGGER guard_insert BEFORE INSERT ON final_names FOR EACH ROW EXECUTE FU
 CREATE FUNCTION record_final_name_use() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     INSERT INTO public.final_name_uses (job_id, endpoint, directory, folded_name, sha256)
-    SELECT id, NEW.endpoint, NEW.directory, NEW.folded_name, expected_file_sha256 FROM public.export_jobs WHERE id = NEW.job_id
+    SELECT id, NEW.endpoint, NEW.directory, NEW.folded_name, expected_file_sha256
+    FROM public.export_jobs
+    WHERE id = NEW.job_id
     ON CONFLICT (job_id) DO NOTHING;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION record_final_name_use IS 'Keeps a final name''s earlier users, which the update of its holder overwrites.';
+COMMENT ON FUNCTION record_final_name_use IS
+    'Keeps a final name''s earlier users, which the update of its holder overwrites.';
 
 CREATE TRIGGER record_use AFTER INSERT OR UPDATE ON final_names FOR EACH ROW EXECUTE FUNCTION record_final_name_use();
 
@@ -55,20 +68,38 @@ CREATE FUNCTION blocking_file(job export_jobs)
     RETURNS TABLE (name text, bytes bigint, sha256 bytea, seen_at timestamptz, adopted_by text, overtaken boolean)
     LANGUAGE sql STABLE AS $$
     SELECT seen.*,
-           (SELECT adopted.adopted_by FROM public.adopted_files AS adopted
-            WHERE adopted.destination_id = job.destination_id AND adopted.recorded_at > seen.seen_at
-              AND (adopted.name, adopted.bytes, adopted.sha256) IS NOT DISTINCT FROM (seen.name, seen.bytes, seen.sha256)
-            ORDER BY adopted.id LIMIT 1),
-           EXISTS (SELECT FROM public.export_jobs AS later
-                   WHERE later.destination_id = job.destination_id AND later.created_at > job.created_at
-                     AND later.status = 'Completed' AND later.expected_file_name = seen.name
-                     AND later.delivery_authorized_at > seen.seen_at)
-    FROM (SELECT detail #>> '{look,at}' AS name, (detail #>> '{look,bytes}')::bigint AS bytes,
-                 decode(detail #>> '{look,sha256}', 'hex') AS sha256, recorded_at AS seen_at
-          FROM public.export_attempt_events
-          WHERE job.failure_reason = 'FinalNameOccupied' AND job_id = job.id AND attempt_id = job.attempt_id
-            AND detail #>> '{look,kind}' IN ('file', 'unknown') AND detail #>> '{look,bytes}' IS NOT NULL
-          ORDER BY id LIMIT 1) AS seen
-    WHERE EXISTS (SELECT FROM public.destinations WHERE id = job.destination_id AND contract @> '{"names_reused": true}')
+           (
+               SELECT adopted.adopted_by
+               FROM public.adopted_files AS adopted
+               WHERE adopted.destination_id = job.destination_id
+                 AND adopted.recorded_at > seen.seen_at
+                 AND (adopted.name, adopted.bytes, adopted.sha256)
+                     IS NOT DISTINCT FROM (seen.name, seen.bytes, seen.sha256)
+               ORDER BY adopted.id LIMIT 1
+           ),
+           EXISTS (
+               SELECT FROM public.export_jobs AS later
+               WHERE later.destination_id = job.destination_id
+                 AND later.created_at > job.created_at
+                 AND later.status = 'Completed'
+                 AND later.expected_file_name = seen.name
+                 AND later.delivery_authorized_at > seen.seen_at
+           )
+    FROM (
+        SELECT detail #>> '{look,at}' AS name, (detail #>> '{look,bytes}')::bigint AS bytes,
+               decode(detail #>> '{look,sha256}', 'hex') AS sha256, recorded_at AS seen_at
+        FROM public.export_attempt_events
+        WHERE job.failure_reason = 'FinalNameOccupied'
+          AND job_id = job.id
+          AND attempt_id = job.attempt_id
+          AND detail #>> '{look,kind}' IN ('file', 'unknown')
+          AND detail #>> '{look,bytes}' IS NOT NULL
+        ORDER BY id LIMIT 1
+    ) AS seen
+    WHERE EXISTS (
+        SELECT FROM public.destinations WHERE id = job.destination_id AND contract @> '{"names_reused": true}'
+    )
 $$;
-COMMENT ON FUNCTION blocking_file IS 'The file under a reused name that made a job fail as FinalNameOccupied, and who has adopted it since. overtaken: a later job has been delivered under that name.';
+COMMENT ON FUNCTION blocking_file IS
+    'The file under a reused name that made a job fail as FinalNameOccupied, and who has adopted it since. overtaken: '
+    'a later job has been delivered under that name.';

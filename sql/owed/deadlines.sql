@@ -1,25 +1,44 @@
 -- A file that is due and has not arrived by its deadline is reported, also if nobody made a job for it.
 
 CREATE FUNCTION judge_deadlines() RETURNS SETOF uuid
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
+SET jit = off AS $$
 DECLARE
     due record;
     is_missed boolean;
 BEGIN
     FOR due IN
-        SELECT tenant_id, delivery_key, original_job_id FROM deliveries WHERE deadline <= statement_timestamp() AND deadline_missed IS NULL
-        LIMIT 500 FOR NO KEY UPDATE SKIP LOCKED
+        SELECT tenant_id, delivery_key, original_job_id
+        FROM deliveries
+        WHERE deadline <= statement_timestamp() AND deadline_missed IS NULL
+        LIMIT 500
+        FOR NO KEY UPDATE SKIP LOCKED
     LOOP
         UPDATE deliveries AS key
-        SET deadline_missed = is_owed(key) OR EXISTS (
-            SELECT FROM export_jobs WHERE tenant_id = key.tenant_id AND delivery_key = key.delivery_key AND publish_intended_at > key.deadline)
-            OR (key.last_piece IS NOT NULL AND (SELECT max(publish_intended_at) FROM export_jobs WHERE piece_of = key.original_job_id) > key.deadline) IS TRUE
+        SET deadline_missed = is_owed(key)
+            OR EXISTS (
+                SELECT FROM export_jobs
+                WHERE tenant_id = key.tenant_id
+                  AND delivery_key = key.delivery_key
+                  AND publish_intended_at > key.deadline
+            )
+            OR (
+                key.last_piece IS NOT NULL
+                AND (
+                    SELECT max(publish_intended_at) FROM export_jobs WHERE piece_of = key.original_job_id
+                ) > key.deadline
+            ) IS TRUE
         WHERE tenant_id = due.tenant_id AND delivery_key = due.delivery_key
-        RETURNING deadline_missed INTO is_missed;
+        RETURNING deadline_missed
+        INTO is_missed;
         -- A trigger leaves out the deliveries that are held after a restore.
         CONTINUE WHEN NOT FOUND OR NOT is_missed;
-        PERFORM announce('job.deadline_missed', tenant_id, destination_id, id, jsonb_build_object('status', status, 'delivery_key', delivery_key))
-        FROM export_jobs WHERE id = due.original_job_id;
+        PERFORM announce(
+            'job.deadline_missed', tenant_id, destination_id, id,
+            jsonb_build_object('status', status, 'delivery_key', delivery_key)
+        )
+        FROM export_jobs
+        WHERE id = due.original_job_id;
         RETURN NEXT due.original_job_id;
     END LOOP;
 END $$;
@@ -35,36 +54,60 @@ BEGIN
         DELETE FROM expected_files WHERE destination_id = destination;
         RETURN;
     END IF;
-    INSERT INTO expected_files AS known (destination_id, definition) VALUES (destination, wanted)
-    ON CONFLICT (destination_id) DO UPDATE SET definition = wanted, since = excluded.since, due_at = NULL, counts_from = NULL
+    INSERT INTO expected_files AS known (destination_id, definition)
+    VALUES (destination, wanted)
+    ON CONFLICT (destination_id) DO UPDATE
+    SET definition = wanted, since = excluded.since, due_at = NULL, counts_from = NULL
     WHERE known.definition <> wanted;
 END $$;
-COMMENT ON FUNCTION follow_expected_files IS 'Records what the version in force expects. Changed times apply from now on.';
+COMMENT ON FUNCTION follow_expected_files IS
+    'Records what the version in force expects. Changed times apply from now on.';
 REVOKE ALL ON FUNCTION follow_expected_files FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION follow_expected_files TO waybill_worker;
 
-CREATE FUNCTION expected_delivery(destination uuid, later_than timestamptz, until timestamptz, due timestamptz) RETURNS text
+CREATE FUNCTION expected_delivery(destination uuid, later_than timestamptz, until timestamptz, due timestamptz)
+RETURNS text
 LANGUAGE sql STABLE AS $$
     SELECT delivery_key
-    FROM (SELECT * FROM public.export_jobs
-          WHERE destination_id = destination AND created_at > later_than AND created_at <= until AND occurrence IS NULL AND not_before IS NULL
-          UNION ALL
-          SELECT * FROM public.export_jobs
-          WHERE tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND destination_id = destination
-            AND (occurrence IS NOT NULL OR not_before IS NOT NULL)
-            AND coalesce(occurrence, greatest(created_at, not_before)) > later_than
-            AND coalesce(occurrence, greatest(created_at, not_before)) <= until
-          UNION ALL
-          SELECT one.* FROM public.deliveries JOIN public.export_jobs AS one ON one.id = original_job_id
-          WHERE deliveries.tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND deadline = due
-            AND destination_id = destination) AS job
-    WHERE replaces_job_id IS NULL AND member_of IS NULL AND piece_of IS NULL AND resends IS NULL AND status NOT IN ('Canceled', 'Stopped')
+    FROM (
+        SELECT *
+        FROM public.export_jobs
+        WHERE destination_id = destination
+          AND created_at > later_than
+          AND created_at <= until
+          AND occurrence IS NULL
+          AND not_before IS NULL
+        UNION ALL
+        SELECT *
+        FROM public.export_jobs
+        WHERE tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination)
+          AND destination_id = destination
+          AND (occurrence IS NOT NULL OR not_before IS NOT NULL)
+          AND coalesce(occurrence, greatest(created_at, not_before)) > later_than
+          AND coalesce(occurrence, greatest(created_at, not_before)) <= until
+        UNION ALL
+        SELECT one.*
+        FROM public.deliveries
+        JOIN public.export_jobs AS one ON one.id = original_job_id
+        WHERE deliveries.tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination)
+          AND deadline = due
+          AND destination_id = destination
+    ) AS job
+    WHERE replaces_job_id IS NULL
+      AND member_of IS NULL
+      AND piece_of IS NULL
+      AND resends IS NULL
+      AND status NOT IN ('Canceled', 'Stopped')
       -- A job that was due before this time began is an earlier file.
-      AND NOT EXISTS (SELECT FROM public.deliveries
-                      WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND deadline <= later_than)
+      AND NOT EXISTS (
+          SELECT FROM public.deliveries
+          WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND deadline <= later_than
+      )
     ORDER BY created_at LIMIT 1
 $$;
-COMMENT ON FUNCTION expected_delivery IS 'The key of the delivery that counts as an expected file: the first that starts in this time, or has the due time as its deadline, and was not canceled.';
+COMMENT ON FUNCTION expected_delivery IS
+    'The key of the delivery that counts as an expected file: the first that starts in this time, or has the due time '
+    'as its deadline, and was not canceled.';
 GRANT EXECUTE ON FUNCTION expected_delivery TO waybill_api, waybill_reader, waybill_recovery;
 
 CREATE FUNCTION give_deadline(destination uuid, key text, due timestamptz) RETURNS void
@@ -73,7 +116,8 @@ LANGUAGE sql AS $$
     WHERE tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND delivery_key = key
       AND deadline_missed IS NULL AND coalesce(deadline > due, true)
 $$;
-COMMENT ON FUNCTION give_deadline IS 'Makes the due time of an expected file the deadline of its delivery, unless that has an earlier one.';
+COMMENT ON FUNCTION give_deadline IS
+    'Makes the due time of an expected file the deadline of its delivery, unless that has an earlier one.';
 REVOKE ALL ON FUNCTION give_deadline FROM PUBLIC;
 
 CREATE FUNCTION match_expected_files() RETURNS void
@@ -89,26 +133,33 @@ BEGIN
     FROM expected_files, expected_delivery(destination_id, counts_from, due_at, due_at) AS key
     WHERE key IS NOT NULL;
     FOR missing IN
-        SELECT problems.*, key FROM problems, expected_delivery(destination_id, counts_from, counts_until, due_at) AS key
+        SELECT problems.*, key
+        FROM problems, expected_delivery(destination_id, counts_from, counts_until, due_at) AS key
         WHERE delivery_key IS NULL AND closed_at IS NULL AND key IS NOT NULL
         FOR UPDATE OF problems SKIP LOCKED
     LOOP
         PERFORM give_deadline(missing.destination_id, missing.key, missing.due_at);
         -- The problem goes on as that of the late delivery, so that it ends only when the file has arrived.
         DELETE FROM problems WHERE id = missing.id;
-        INSERT INTO problems AS known (id, tenant_id, destination_id, delivery_key, due_at, opened_at, state, why, incidents)
-        VALUES (missing.id, missing.tenant_id, missing.destination_id, missing.key, missing.due_at, missing.opened_at, missing.state,
-                missing.why, missing.incidents)
-        ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL
-        DO UPDATE SET incidents = known.incidents || excluded.incidents, why = coalesce(known.why, excluded.why);
+        INSERT INTO problems AS known (
+            id, tenant_id, destination_id, delivery_key, due_at, opened_at, state, why, incidents
+        )
+        VALUES (
+            missing.id, missing.tenant_id, missing.destination_id, missing.key, missing.due_at, missing.opened_at,
+            missing.state, missing.why, missing.incidents
+        )
+        ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE
+        SET incidents = known.incidents || excluded.incidents, why = coalesce(known.why, excluded.why);
     END LOOP;
 END $$;
-COMMENT ON FUNCTION match_expected_files IS 'Ties each expected file that is coming or missing to the job that has been created for it.';
+COMMENT ON FUNCTION match_expected_files IS
+    'Ties each expected file that is coming or missing to the job that has been created for it.';
 REVOKE ALL ON FUNCTION match_expected_files FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION match_expected_files TO waybill_recovery;
 
-CREATE FUNCTION advance_expected_file(destination uuid, seen_definition jsonb, seen_due timestamptz, next_due timestamptz, next_from timestamptz)
-RETURNS void
+CREATE FUNCTION advance_expected_file(
+    destination uuid, seen_definition jsonb, seen_due timestamptz, next_due timestamptz, next_from timestamptz
+) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     passed expected_files;
@@ -121,7 +172,9 @@ BEGIN
     IF NOT FOUND THEN
         RETURN;
     END IF;
-    UPDATE expected_files SET since = coalesce(due_at, since), due_at = next_due, counts_from = next_from WHERE destination_id = destination;
+    UPDATE expected_files
+    SET since = coalesce(due_at, since), due_at = next_due, counts_from = next_from
+    WHERE destination_id = destination;
     IF passed.due_at IS NULL THEN
         RETURN;
     END IF;
@@ -130,9 +183,13 @@ BEGIN
         PERFORM give_deadline(destination, key, passed.due_at);
     ELSE
         INSERT INTO problems (tenant_id, destination_id, due_at, counts_from, counts_until)
-        SELECT tenant_id, id, passed.due_at, passed.counts_from, next_from FROM destinations WHERE id = destination AND enabled;
+        SELECT tenant_id, id, passed.due_at, passed.counts_from, next_from
+        FROM destinations
+        WHERE id = destination AND enabled;
     END IF;
 END $$;
-COMMENT ON FUNCTION advance_expected_file IS 'Moves on to the next expected file, once for all hosts. If the file that was due has no job, that opens a problem, except at a disabled destination.';
+COMMENT ON FUNCTION advance_expected_file IS
+    'Moves on to the next expected file, once for all hosts. If the file that was due has no job, that opens a '
+    'problem, except at a disabled destination.';
 REVOKE ALL ON FUNCTION advance_expected_file FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION advance_expected_file TO waybill_recovery;

@@ -10,17 +10,32 @@ REVOKE ALL ON FUNCTION lock_incidents FROM PUBLIC;
 CREATE FUNCTION incident_files(incident bigint, has_ended boolean) RETURNS jsonb
 LANGUAGE sql STABLE AS $$
     SELECT jsonb_build_object(
-               'count', count(*), 'destinations', count(DISTINCT problem.destination_id),
-               -- At the end, the files that never arrived come first.
-               'files', (array_agg(jsonb_build_object(
-                   'tenant', problem.tenant_id,
-                   'tenant_name', CASE WHEN (SELECT count(DISTINCT tenant_id) > 1 FROM public.destinations)
-                                       THEN coalesce(destinations.tenant_name, problem.tenant_id::text) END,
-                   'destination', problem.destination_id, 'destination_name', destinations.name, 'job', job.id,
-                   'delivery_key', problem.delivery_key, 'file', job.expected_file_name, 'outcome', problem.closed_as,
-                   'time_zone', destinations.rules -> 'time_zone',
-                   'created_at', (SELECT created_at FROM public.export_jobs WHERE id = coalesce(job.member_of, job.replaces_job_id, job.id)))
-                   ORDER BY problem.closed_as = 'delivered', problem.opened_at))[:10])
+        'count', count(*),
+        'destinations', count(DISTINCT problem.destination_id),
+        -- At the end, the files that never arrived come first.
+        'files', (array_agg(
+            jsonb_build_object(
+                'tenant', problem.tenant_id,
+                'tenant_name', CASE
+                    WHEN (SELECT count(DISTINCT tenant_id) > 1 FROM public.destinations)
+                        THEN coalesce(destinations.tenant_name, problem.tenant_id::text)
+                END,
+                'destination', problem.destination_id,
+                'destination_name', destinations.name,
+                'job', job.id,
+                'delivery_key', problem.delivery_key,
+                'file', job.expected_file_name,
+                'outcome', problem.closed_as,
+                'time_zone', destinations.rules -> 'time_zone',
+                'created_at', (
+                    SELECT created_at
+                    FROM public.export_jobs
+                    WHERE id = coalesce(job.member_of, job.replaces_job_id, job.id)
+                )
+            )
+            ORDER BY problem.closed_as = 'delivered', problem.opened_at
+        ))[:10]
+    )
     FROM public.problems AS problem
     JOIN public.destinations ON destinations.id = problem.destination_id
     LEFT JOIN public.export_jobs AS job ON job.id = problem.job_id
@@ -33,23 +48,52 @@ CREATE FUNCTION incident_approvals(incident bigint) RETURNS jsonb LANGUAGE plpgs
 BEGIN
     RETURN (
         WITH waiting AS (
-            SELECT one, row_number() OVER (ORDER BY one.created_at) AS place FROM export_jobs AS one
-            WHERE id IN (SELECT substring(finding FROM '\(job ([0-9a-f-]{36})\)$')::uuid FROM findings WHERE incident_id = incident)
-              AND id IN (SELECT job_id FROM waiting_for_people WHERE kind IN ('approval', 'small_export')))
-        SELECT jsonb_build_object('count', count(*), 'destinations', count(DISTINCT (one).destination_id), 'approvals', ARRAY(
-            SELECT jsonb_build_object(
-                'tenant', tenant_id,
-                'tenant_name', CASE WHEN (SELECT count(DISTINCT tenant_id) > 1 FROM destinations) THEN coalesce(tenant_name, tenant_id::text) END,
-                'destination', id, 'destination_name', name, 'time_zone', rules -> 'time_zone', 'job', (one).id, 'delivery_key', (one).delivery_key,
-                'created_at', (SELECT created_at FROM export_jobs AS original WHERE original.id = coalesce((one).replaces_job_id, (one).id)),
-                'rows', totals -> 'rows', 'sums', totals -> 'sums',
-                'waits_because', coalesce((SELECT waits_because FROM kept_files WHERE job_id = (one).id),
-                                          (SELECT why FROM small_exports WHERE job_id = (one).id AND approved_by IS NULL)))
-            FROM (SELECT * FROM waiting WHERE place <= 10) AS first JOIN destinations ON id = (one).destination_id, totals_of(senders_of(one)) AS totals
-            ORDER BY place))
-        FROM waiting);
+            SELECT one, row_number() OVER (ORDER BY one.created_at) AS place
+            FROM export_jobs AS one
+            WHERE id IN (
+                SELECT substring(finding FROM '\(job ([0-9a-f-]{36})\)$')::uuid
+                FROM findings
+                WHERE incident_id = incident
+            )
+              AND id IN (SELECT job_id FROM waiting_for_people WHERE kind IN ('approval', 'small_export'))
+        )
+        SELECT jsonb_build_object(
+            'count', count(*),
+            'destinations', count(DISTINCT (one).destination_id),
+            'approvals', ARRAY(
+                SELECT jsonb_build_object(
+                    'tenant', tenant_id,
+                    'tenant_name', CASE
+                        WHEN (SELECT count(DISTINCT tenant_id) > 1 FROM destinations)
+                            THEN coalesce(tenant_name, tenant_id::text)
+                    END,
+                    'destination', id,
+                    'destination_name', name,
+                    'time_zone', rules -> 'time_zone',
+                    'job', (one).id,
+                    'delivery_key', (one).delivery_key,
+                    'created_at', (
+                        SELECT created_at
+                        FROM export_jobs AS original
+                        WHERE original.id = coalesce((one).replaces_job_id, (one).id)
+                    ),
+                    'rows', totals -> 'rows',
+                    'sums', totals -> 'sums',
+                    'waits_because', coalesce(
+                        (SELECT waits_because FROM kept_files WHERE job_id = (one).id),
+                        (SELECT why FROM small_exports WHERE job_id = (one).id AND approved_by IS NULL)
+                    )
+                )
+                FROM (SELECT * FROM waiting WHERE place <= 10) AS first
+                JOIN destinations ON id = (one).destination_id, totals_of(senders_of(one)) AS totals
+                ORDER BY place
+            )
+        )
+        FROM waiting
+    );
 END $$;
-COMMENT ON FUNCTION incident_approvals IS 'Counts the jobs of an incident that still await an approval, and describes the first ten.';
+COMMENT ON FUNCTION incident_approvals IS
+    'Counts the jobs of an incident that still await an approval, and describes the first ten.';
 REVOKE ALL ON FUNCTION incident_approvals FROM PUBLIC;
 
 CREATE FUNCTION record_findings(all_found jsonb) RETURNS void
@@ -57,7 +101,10 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     present findings[] := ARRAY(
         SELECT DISTINCT ON ("check", subject) ("check", subject, finding, advice, NULL, destinations)::findings
-        FROM jsonb_to_recordset(all_found) AS one ("check" text, subject text, finding text, advice text, destinations uuid[]));
+        FROM jsonb_to_recordset(all_found) AS one (
+            "check" text, subject text, finding text, advice text, destinations uuid[]
+        )
+    );
     shrunk bigint[];
     added record;
     joined bigint;
@@ -65,49 +112,61 @@ BEGIN
     PERFORM lock_incidents();
     WITH gone AS (
         DELETE FROM findings
-        WHERE (check_name, subject) IN (SELECT check_name, subject FROM findings EXCEPT SELECT check_name, subject FROM unnest(present))
-        RETURNING incident_id)
-    SELECT array_agg(DISTINCT incident_id) INTO shrunk FROM gone;
+        WHERE (check_name, subject) IN (
+            SELECT check_name, subject FROM findings EXCEPT SELECT check_name, subject FROM unnest(present)
+        )
+        RETURNING incident_id
+    )
+    SELECT array_agg(DISTINCT incident_id)
+    INTO shrunk
+    FROM gone;
     UPDATE findings AS known SET finding = changed.finding, destinations = changed.destinations
     FROM (SELECT check_name, subject, finding, destinations FROM unnest(present)
           EXCEPT SELECT check_name, subject, finding, destinations FROM findings) AS changed
     WHERE (known.check_name, known.subject) = (changed.check_name, changed.subject);
     FOR added IN
         SELECT check_name, jsonb_agg(subject) AS subjects
-        FROM (SELECT check_name, subject FROM unnest(present) EXCEPT SELECT check_name, subject FROM findings) AS unknown
+        FROM (
+            SELECT check_name, subject FROM unnest(present) EXCEPT SELECT check_name, subject FROM findings
+        ) AS unknown
         GROUP BY check_name
     LOOP
         -- An incident whose findings are all gone does not lend its age to a new one.
-        SELECT id INTO joined FROM incidents
-        WHERE tenant_id IS NULL AND cause = added.check_name AND announced IS NULL AND id IN (SELECT incident_id FROM findings);
+        SELECT id
+        INTO joined
+        FROM incidents
+        WHERE tenant_id IS NULL
+          AND cause = added.check_name
+          AND announced IS NULL
+          AND id IN (SELECT incident_id FROM findings);
         IF NOT FOUND THEN
-            INSERT INTO incidents (cause, why) SELECT check_name, advice FROM unnest(present) WHERE check_name = added.check_name LIMIT 1
-            RETURNING id INTO joined;
+            INSERT INTO incidents (cause, why)
+            SELECT check_name, advice
+            FROM unnest(present)
+            WHERE check_name = added.check_name
+            LIMIT 1
+            RETURNING id
+            INTO joined;
         END IF;
-        INSERT INTO findings SELECT check_name, subject, finding, advice, joined, destinations FROM unnest(present) WHERE check_name = added.check_name
+        INSERT INTO findings
+        SELECT check_name, subject, finding, advice, joined, destinations
+        FROM unnest(present)
+        WHERE check_name = added.check_name
         ON CONFLICT DO NOTHING;
         -- "Ends tomorrow" that turns into "has ended" is no reason for an all-clear.
-        UPDATE incidents SET successor_id = joined, announced = jsonb_set(announced, '{subjects}', (announced -> 'subjects') || added.subjects)
+        UPDATE incidents
+        SET successor_id = joined,
+            announced = jsonb_set(announced, '{subjects}', (announced -> 'subjects') || added.subjects)
         WHERE (id = ANY (shrunk) OR successor_id = ANY (shrunk)) AND cause = added.check_name AND announced IS NOT NULL;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION record_findings IS 'Makes these the findings on record. Each new one joins an incident of its check that is not announced yet.';
+COMMENT ON FUNCTION record_findings IS
+    'Makes these the findings on record. Each new one joins an incident of its check that is not announced yet.';
 REVOKE ALL ON FUNCTION record_findings FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION record_findings TO waybill_recovery;
 
-CREATE FUNCTION add_to_channel(event bigint, of_channel text) RETURNS uuid
-LANGUAGE plpgsql AS $$
-DECLARE
-    message uuid := gen_random_uuid();
-BEGIN
-    INSERT INTO outbox (message_id, kind, event_id, created_at) VALUES (message, 'Webhook', event, clock_timestamp());
-    INSERT INTO outbox_claims (message_id, channel, ready_at) VALUES (message, of_channel, clock_timestamp());
-    RETURN message;
-END $$;
-COMMENT ON FUNCTION add_to_channel IS 'Puts an event into the outbox for one channel, and returns the id of the entry.';
-REVOKE ALL ON FUNCTION add_to_channel FROM PUBLIC;
-
-CREATE FUNCTION announce_problem(problem uuid, seen_state text, seen_job uuid, reason text, of_cause text) RETURNS boolean
+CREATE FUNCTION announce_problem(problem uuid, seen_state text, seen_job uuid, reason text, of_cause text)
+RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     own open_problems;
@@ -121,29 +180,52 @@ BEGIN
     IF NOT FOUND THEN
         RETURN false;
     END IF;
-    SELECT id, joint_id INTO joined, joint FROM incidents AS incident
-    WHERE tenant_id = own.tenant_id AND cause = of_cause
-      AND (announced IS NULL
-           -- What was announced covers only the destinations that it had, and not a cause that returns after files got through.
-           OR (EXISTS (SELECT FROM problems
-                       WHERE incidents @> ARRAY[incident.id] AND destination_id = own.destination_id AND closed_at IS NULL)
-               AND (grown_at > clock_timestamp() - interval '1 hour'
-                    OR NOT EXISTS (SELECT FROM export_jobs
-                                   WHERE destination_id = own.destination_id AND created_at > incident.grown_at AND status = 'Completed'))))
+    SELECT id, joint_id
+    INTO joined, joint
+    FROM incidents AS incident
+    WHERE tenant_id = own.tenant_id
+      AND cause = of_cause
+      AND (
+          announced IS NULL
+          -- What was announced covers only the destinations that it had, and not a cause that returns after files got
+          -- through.
+          OR (
+              EXISTS (
+                  SELECT FROM problems
+                  WHERE incidents @> ARRAY[incident.id] AND destination_id = own.destination_id AND closed_at IS NULL
+              )
+              AND (
+                  grown_at > clock_timestamp() - interval '1 hour'
+                  OR NOT EXISTS (
+                      SELECT FROM export_jobs
+                      WHERE destination_id = own.destination_id
+                        AND created_at > incident.grown_at
+                        AND status = 'Completed'
+                  )
+              )
+          )
+      )
     ORDER BY id DESC LIMIT 1;
     IF FOUND THEN
         UPDATE incidents SET grown_at = clock_timestamp() WHERE id = joined;
     ELSE
-        INSERT INTO incidents (tenant_id, cause, state, why) VALUES (own.tenant_id, of_cause, seen_state, reason) RETURNING id INTO joined;
+        INSERT INTO incidents (tenant_id, cause, state, why)
+        VALUES (own.tenant_id, of_cause, seen_state, reason)
+        RETURNING id
+        INTO joined;
     END IF;
-    UPDATE problems SET state = seen_state, job_id = seen_job, why = reason, destination_id = own.destination_id,
-                        incidents = array_remove(array_remove(incidents, joined), joint) || array_remove(ARRAY[joint, joined], NULL)
+    UPDATE problems
+    SET state = seen_state, job_id = seen_job, why = reason, destination_id = own.destination_id,
+        incidents = array_remove(array_remove(incidents, joined), joint) || array_remove(ARRAY[joint, joined], NULL)
     WHERE id = problem;
-    PERFORM announce('problem.opened', own.tenant_id, own.destination_id, seen_job,
-                     jsonb_build_object('delivery_key', own.delivery_key, 'problem', problem, 'state', seen_state, 'why', reason));
+    PERFORM announce(
+        'problem.opened', own.tenant_id, own.destination_id, seen_job,
+        jsonb_build_object('delivery_key', own.delivery_key, 'problem', problem, 'state', seen_state, 'why', reason)
+    );
     RETURN true;
 END $$;
-COMMENT ON FUNCTION announce_problem IS 'Announces a problem, if it is still as the watcher saw it, and adds it to the incident of its cause.';
+COMMENT ON FUNCTION announce_problem IS
+    'Announces a problem, if it is still as the watcher saw it, and adds it to the incident of its cause.';
 REVOKE ALL ON FUNCTION announce_problem FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION announce_problem TO waybill_recovery;
 
@@ -165,7 +247,9 @@ BEGIN
       AND NOT (kind = 'notify' AND what = 'incident.closed' AND told ? 'approvals');
     RETURN event;
 END $$;
-COMMENT ON FUNCTION announce_incident IS 'Writes the event of an incident. Mail and chat get a joint incident in place of its parts, and webhooks get only the parts.';
+COMMENT ON FUNCTION announce_incident IS
+    'Writes the event of an incident. Mail and chat get a joint incident in place of its parts, and webhooks get only '
+    'the parts.';
 REVOKE ALL ON FUNCTION announce_incident FROM PUBLIC;
 
 CREATE FUNCTION announce_incidents(quiet interval, longest interval) RETURNS void
@@ -187,24 +271,41 @@ BEGIN
         RETURNING *
     LOOP
         CONTINUE WHEN incident.announced IS NULL;
-        told := incident.announced || jsonb_build_object('outcomes', coalesce(
-            (SELECT jsonb_object_agg(closed_as, count)
-             FROM (SELECT closed_as, count(*) FROM problems WHERE incidents @> ARRAY[incident.id] GROUP BY closed_as) AS counted),
-            (SELECT jsonb_build_object('acknowledged', count(*)) FROM acknowledged_findings
-             WHERE check_name = incident.cause AND until > clock_timestamp()
-               AND subject IN (SELECT jsonb_array_elements_text(incident.announced -> 'subjects'))
-             HAVING count(*) > 0),
-            '{}'));
+        told := incident.announced || jsonb_build_object(
+            'outcomes', coalesce(
+                (
+                    SELECT jsonb_object_agg(closed_as, count)
+                    FROM (
+                        SELECT closed_as, count(*)
+                        FROM problems
+                        WHERE incidents @> ARRAY[incident.id]
+                        GROUP BY closed_as
+                    ) AS counted
+                ),
+                (
+                    SELECT jsonb_build_object('acknowledged', count(*))
+                    FROM acknowledged_findings
+                    WHERE check_name = incident.cause
+                      AND until > clock_timestamp()
+                      AND subject IN (SELECT jsonb_array_elements_text(incident.announced -> 'subjects'))
+                    HAVING count(*) > 0
+                ),
+                '{}'
+            )
+        );
         IF incident.tenant_id IS NOT NULL THEN
             told := told || incident_files(incident.id, true);
         END IF;
         PERFORM announce_incident('incident.closed', incident, told);
     END LOOP;
     due := ARRAY(
-        SELECT cause FROM incidents
+        SELECT cause
+        FROM incidents
         -- After a restore, a file that is recorded as failed may have been delivered since.
         WHERE announced IS NULL AND tenant_id IS NOT NULL AND NOT installation_is_held()
-        GROUP BY cause HAVING min(opened_at) <= clock_timestamp() - longest OR max(grown_at) <= clock_timestamp() - quiet);
+        GROUP BY cause
+        HAVING min(opened_at) <= clock_timestamp() - longest OR max(grown_at) <= clock_timestamp() - quiet
+    );
     WITH joint AS (
         INSERT INTO incidents (tenant_id, cause, state, why)
         SELECT nobody, cause, min(state), min(why) FROM incidents
@@ -217,14 +318,22 @@ BEGIN
     UPDATE problems SET incidents = ARRAY(SELECT joint_id FROM part WHERE part.id = ANY (incidents)) || incidents
     WHERE incidents && ARRAY(SELECT id FROM part) AND EXISTS (SELECT FROM part);
     FOR incident IN
-        SELECT * FROM incidents
-        WHERE announced IS NULL AND CASE WHEN tenant_id IS NULL THEN opened_at <= clock_timestamp() - longest ELSE cause = ANY (due) END
+        SELECT *
+        FROM incidents
+        WHERE announced IS NULL
+          AND CASE WHEN tenant_id IS NULL THEN opened_at <= clock_timestamp() - longest ELSE cause = ANY (due) END
         ORDER BY id
     LOOP
         IF incident.tenant_id IS NULL THEN
-            SELECT jsonb_build_object('check', incident.cause, 'count', count(*), 'findings', (array_agg(finding ORDER BY finding))[:10],
-                                      'subjects', array_agg(subject))
-            INTO told FROM findings WHERE incident_id = incident.id;
+            SELECT jsonb_build_object(
+                'check', incident.cause,
+                'count', count(*),
+                'findings', (array_agg(finding ORDER BY finding))[:10],
+                'subjects', array_agg(subject)
+            )
+            INTO told
+            FROM findings
+            WHERE incident_id = incident.id;
             IF incident.cause IN ('approval', 'small_export') THEN
                 told := told || incident_approvals(incident.id);
             END IF;
@@ -234,10 +343,14 @@ BEGIN
         -- Its last problem was dismissed just now, or its last file approved.
         CONTINUE WHEN told ->> 'count' = '0';
         told := told || jsonb_build_object('id', incident.id);
-        UPDATE incidents SET announced = told, event_id = announce_incident('incident.opened', incident, told) WHERE id = incident.id;
+        UPDATE incidents
+        SET announced = told, event_id = announce_incident('incident.opened', incident, told)
+        WHERE id = incident.id;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION announce_incidents IS 'Announces the incidents that have ended, those whose problems have not grown for the quiet time, and all that are older than the longest time. An event about the installation has the nil id as its tenant and destination.';
+COMMENT ON FUNCTION announce_incidents IS
+    'Announces the incidents that have ended, those whose problems have not grown for the quiet time, and all that '
+    'are older than the longest time. An event about the installation has the nil id as its tenant and destination.';
 REVOKE ALL ON FUNCTION announce_incidents FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION announce_incidents TO waybill_recovery;
 
@@ -247,11 +360,15 @@ BEGIN
     IF TG_OP = 'INSERT' OR OLD.types = '{}' OR OLD.kind <> 'notify' THEN
         PERFORM lock_incidents();
         PERFORM add_to_channel(id, 'notify:' || NEW.name)
-        FROM (SELECT id FROM events WHERE id IN (SELECT event_id FROM incidents WHERE joint_id IS NULL) ORDER BY id) AS announcement;
+        FROM (
+            SELECT id FROM events WHERE id IN (SELECT event_id FROM incidents WHERE joint_id IS NULL) ORDER BY id
+        ) AS announcement;
     END IF;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION tell_open_incidents IS 'Tells a new channel of the incidents that are open. Further failures from their causes make no message, so it would never hear of them.';
+COMMENT ON FUNCTION tell_open_incidents IS
+    'Tells a new channel of the incidents that are open. Further failures from their causes make no message, so it '
+    'would never hear of them.';
 
 CREATE TRIGGER tell_open_incidents AFTER INSERT OR UPDATE ON webhooks FOR EACH ROW
 WHEN (NEW.kind = 'notify' AND NEW.types <> '{}') EXECUTE FUNCTION tell_open_incidents();
@@ -265,9 +382,13 @@ BEGIN
     IF NOT EXISTS (SELECT FROM webhooks WHERE kind = 'notify' AND name = of_channel AND types <> '{}') THEN
         RETURN NULL;
     END IF;
-    INSERT INTO events (type, tenant_id, destination_id, detail) VALUES ('notify.test', nobody, nobody, '{}') RETURNING id INTO event;
+    INSERT INTO events (type, tenant_id, destination_id, detail)
+    VALUES ('notify.test', nobody, nobody, '{}')
+    RETURNING id
+    INTO event;
     RETURN add_to_channel(event, 'notify:' || of_channel);
 END $$;
-COMMENT ON FUNCTION send_test_message IS 'Puts a test message for a channel of mail or chat into the outbox. It returns null if there is no such channel.';
+COMMENT ON FUNCTION send_test_message IS
+    'Puts a test message for a channel of mail or chat into the outbox. It returns null if there is no such channel.';
 REVOKE ALL ON FUNCTION send_test_message FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION send_test_message TO waybill_api;

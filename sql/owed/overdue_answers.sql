@@ -6,7 +6,8 @@ BEGIN
     RETURN (SELECT min(sent_at + period) FROM answer_waits(destination, of_job)
             WHERE lacks_answer AND sent_at >= began_at);
 END $$;
-COMMENT ON FUNCTION answer_due_at IS 'When the first answer that a job still lacks is due. It is null if it lacks none.';
+COMMENT ON FUNCTION answer_due_at IS
+    'When the first answer that a job still lacks is due. It is null if it lacks none.';
 REVOKE ALL ON FUNCTION answer_due_at FROM PUBLIC;
 
 CREATE FUNCTION mark_overdue_answers() RETURNS boolean
@@ -16,9 +17,13 @@ DECLARE
     since timestamptz;
     until timestamptz;
 BEGIN
-    SELECT destination_id, coalesce(overdue_noted_until, began_at) INTO destination, since FROM answer_folders
-    WHERE coalesce(overdue_noted_until, began_at) < statement_timestamp() - interval '1 day' AND NOT installation_is_held()
-    ORDER BY 2 LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED;
+    SELECT destination_id, coalesce(overdue_noted_until, began_at)
+    INTO destination, since
+    FROM answer_folders
+    WHERE coalesce(overdue_noted_until, began_at) < statement_timestamp() - interval '1 day'
+      AND NOT installation_is_held()
+    ORDER BY 2 LIMIT 1
+    FOR NO KEY UPDATE SKIP LOCKED;
     IF NOT FOUND THEN
         RETURN false;
     END IF;
@@ -55,5 +60,6 @@ BEGIN
                       LIMIT 1) AS job
         LIMIT 4);
 END $$;
-COMMENT ON FUNCTION long_unanswered_files IS 'The keys of the four newest files whose answer is more than a week overdue.';
+COMMENT ON FUNCTION long_unanswered_files IS
+    'The keys of the four newest files whose answer is more than a week overdue.';
 REVOKE ALL ON FUNCTION long_unanswered_files FROM PUBLIC;

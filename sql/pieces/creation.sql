@@ -1,16 +1,23 @@
--- A piece is an ordinary delivery with a kept file and a batch of rows of its own. A run first records how many it has built,
--- and then creates them a few at a time. The rows of those that it does not get to are due again at its next build.
+-- A piece is an ordinary delivery with a kept file and a batch of rows of its own. A run first records how many it has
+-- built, and then creates them a few at a time.
+-- The rows of those that it does not get to are due again at its next build.
 
 CREATE FUNCTION obstacle_to_pieces(named uuid, attempt uuid) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
     own export_jobs;
 BEGIN
     -- A cancellation takes this lock too, so it either finds a piece or prevents it.
-    SELECT * INTO own FROM export_jobs WHERE id = named AND attempt_id = attempt AND status = 'Running' FOR NO KEY UPDATE;
-    RETURN CASE WHEN own.id IS NULL OR job_is_held(own) THEN 'NotOwner'
-                WHEN own.stop_request_id IS NOT NULL THEN 'StopRecorded'
-                WHEN EXISTS (SELECT FROM cancellation_requests WHERE tenant_id = own.tenant_id AND job_id = named) THEN 'Canceled'
-                WHEN keeping_rules_of(own) @> '{"approval": true}' THEN 'NeedsApproval' END;
+    SELECT * INTO own
+    FROM export_jobs
+    WHERE id = named AND attempt_id = attempt AND status = 'Running'
+    FOR NO KEY UPDATE;
+    RETURN CASE
+        WHEN own.id IS NULL OR job_is_held(own) THEN 'NotOwner'
+        WHEN own.stop_request_id IS NOT NULL THEN 'StopRecorded'
+        WHEN EXISTS (SELECT FROM cancellation_requests WHERE tenant_id = own.tenant_id AND job_id = named)
+            THEN 'Canceled'
+        WHEN keeping_rules_of(own) @> '{"approval": true}' THEN 'NeedsApproval'
+    END;
 END $$;
 COMMENT ON FUNCTION obstacle_to_pieces IS 'Locks the job of a run, and says why this attempt must create no piece.';
 REVOKE ALL ON FUNCTION obstacle_to_pieces FROM PUBLIC;
@@ -23,23 +30,40 @@ DECLARE
 BEGIN
     IF obstacle IS NOT NULL THEN
         RETURN obstacle;
-    ELSIF EXISTS (SELECT FROM unnest(keys) AS key WHERE (SELECT true FROM deliveries WHERE tenant_id = own.tenant_id AND delivery_key = key)) THEN
+    ELSIF EXISTS (
+        SELECT FROM unnest(keys) AS key
+        WHERE (SELECT true FROM deliveries WHERE tenant_id = own.tenant_id AND delivery_key = key)
+    ) THEN
         RETURN 'KeyTaken';
     END IF;
     UPDATE deliveries
     SET last_piece = coalesce(last_piece, 0) + cardinality(keys),
-        planned_pieces = (SELECT count(*) FROM export_jobs WHERE piece_of = original_job_id AND replaces_job_id IS NULL) + cardinality(keys),
+        planned_pieces = (
+            SELECT count(*) FROM export_jobs WHERE piece_of = original_job_id AND replaces_job_id IS NULL
+        ) + cardinality(keys),
         pieces_built_at = (SELECT max(began_at) FROM row_batches WHERE job_id = named AND attempt_id = attempt)
     WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key;
     -- A piece that has given its rows back can never leave, and the piece that has them now may need its name.
-    DELETE FROM final_names WHERE ctid = ANY (ARRAY(
-        SELECT (SELECT held.ctid FROM final_name_uses AS used JOIN final_names AS held USING (endpoint, directory, folded_name, job_id) WHERE job_id = failed.id)
+    DELETE FROM final_names
+    WHERE ctid = ANY (ARRAY(
+        SELECT (
+            SELECT held.ctid
+            FROM final_name_uses AS used
+            JOIN final_names AS held USING (endpoint, directory, folded_name, job_id)
+            WHERE job_id = failed.id
+        )
         FROM export_jobs AS failed
-        WHERE destination_id = own.destination_id AND status = 'Failed' AND piece_of IS NOT NULL
-          AND (SELECT bool_and(isempty(held)) FROM row_batches WHERE job_id = coalesce(failed.replaces_job_id, failed.id))));
+        WHERE destination_id = own.destination_id
+          AND status = 'Failed'
+          AND piece_of IS NOT NULL
+          AND (
+              SELECT bool_and(isempty(held)) FROM row_batches WHERE job_id = coalesce(failed.replaces_job_id, failed.id)
+          )
+    ));
     RETURN 'Done';
 END $$;
-COMMENT ON FUNCTION plan_pieces IS 'Records that a build has made the pieces with these keys, before any of them is created.';
+COMMENT ON FUNCTION plan_pieces IS
+    'Records that a build has made the pieces with these keys, before any of them is created.';
 REVOKE ALL ON FUNCTION plan_pieces FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION plan_pieces TO waybill_worker;
 
@@ -49,21 +73,34 @@ DECLARE
     keys uuid[];
 BEGIN
     WITH moved AS (
-        UPDATE row_entries SET batch_id = parts[width_bucket(position, starts)], position = position - starts[width_bucket(position, starts)]
-        WHERE batch_id = whole AND position >> 14 BETWEEN starts[1] >> 14 AND until >> 14 AND position >= starts[1] AND position < until
-        RETURNING key)
-    SELECT coalesce(array_agg(key), '{}') INTO keys FROM moved;
-    UPDATE row_amounts SET batch_id = parts[width_bucket(position, starts)], position = position - starts[width_bucket(position, starts)]
+        UPDATE row_entries
+        SET batch_id = parts[width_bucket(position, starts)],
+            position = position - starts[width_bucket(position, starts)]
+        WHERE batch_id = whole
+          AND position >> 14 BETWEEN starts[1] >> 14 AND until >> 14
+          AND position >= starts[1]
+          AND position < until
+        RETURNING key
+    )
+    SELECT coalesce(array_agg(key), '{}')
+    INTO keys
+    FROM moved;
+    UPDATE row_amounts
+    SET batch_id = parts[width_bucket(position, starts)], position = position - starts[width_bucket(position, starts)]
     WHERE batch_id = whole AND position >= starts[1] AND position < until;
-    UPDATE row_labels SET batch_id = parts[width_bucket(position, starts)], position = position - starts[width_bucket(position, starts)]
+    UPDATE row_labels
+    SET batch_id = parts[width_bucket(position, starts)], position = position - starts[width_bucket(position, starts)]
     WHERE batch_id = whole AND position >= starts[1] AND position < until;
     IF EXISTS (SELECT FROM row_debts WHERE carried_by = whole) THEN
-        UPDATE row_debts SET carried_by = parts[width_bucket(position, starts)], position = position - starts[width_bucket(position, starts)]
+        UPDATE row_debts
+        SET carried_by = parts[width_bucket(position, starts)],
+            position = position - starts[width_bucket(position, starts)]
         WHERE key = ANY (keys) AND carried_by + 0 = whole;
     END IF;
     UPDATE row_batches SET rows_taken = rows_taken - cardinality(keys), rows_dropped = 0 WHERE id = whole;
 END $$;
-COMMENT ON FUNCTION divide_batch IS 'Moves consecutive rows of a batch to other batches, each of which begins at one of these positions.';
+COMMENT ON FUNCTION divide_batch IS
+    'Moves consecutive rows of a batch to other batches, each of which begins at one of these positions.';
 REVOKE ALL ON FUNCTION divide_batch FROM PUBLIC;
 
 -- The tables grow while a run calls this, so a plan must not rest on their being small.
@@ -72,8 +109,13 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     obstacle text := obstacle_to_pieces(named, attempt);
     own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
-    latest timestamptz := (SELECT not_after FROM deliveries WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
-                                                              AND (own.replaces_job_id IS NULL OR own.standing_order_id IS NOT NULL));
+    latest timestamptz := (
+        SELECT not_after
+        FROM deliveries
+        WHERE tenant_id = own.tenant_id
+          AND delivery_key = own.delivery_key
+          AND (own.replaces_job_id IS NULL OR own.standing_order_id IS NOT NULL)
+    );
     positions int4range := int4range((pieces #>> '{0,start}')::integer, (pieces #>> '{-1,end}')::integer);
     here record := database_history();
     whole row_batches;
@@ -85,7 +127,10 @@ BEGIN
     IF obstacle IS NOT NULL THEN
         RETURN obstacle;
     END IF;
-    PERFORM FROM row_records WHERE destination_id = own.destination_id AND retired_at IS NULL ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM row_records
+    WHERE destination_id = own.destination_id AND retired_at IS NULL
+    ORDER BY id
+    FOR NO KEY UPDATE;
     SELECT * INTO STRICT whole FROM row_batches WHERE job_id = named AND attempt_id = attempt;
     IF obstacle_of_rows(whole.id, int4multirange(positions), false) IS NOT NULL THEN
         RETURN 'RowsMovedOn';
@@ -101,17 +146,33 @@ BEGIN
         END IF;
         INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, not_after, piece_value)
         VALUES (own.tenant_id, piece.key, piece.job, latest, piece.value);
-        INSERT INTO export_jobs (id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, created_at, woken_at,
-                                 known_system, known_timeline, trace_parent, piece_of)
-        VALUES (piece.job, own.tenant_id, 'Queued', 1, own.destination_id, own.scope, own.priority, piece.key, own.created_by, clock_timestamp(),
-                clock_timestamp(), here.system, here.timeline, own.trace_parent, coalesce(own.replaces_job_id, named));
-        INSERT INTO kept_files (job_id, upload_id, clear_upload_id, name, row_count, is_encrypted, is_fixed, keep, needs_second_person)
-        VALUES (piece.job, piece.upload_id, piece.clear_upload_id, piece.name, piece.row_count, piece.is_encrypted, true, keep_for, false);
-        INSERT INTO row_batches (record_id, kind, job_id, attempt_id, send, began_at, built_at, scope_digest, since, counts_debts, period_end,
-                                 source_time, rows_read, rows_taken, rows_dropped, has_debts)
-        VALUES (whole.record_id, 'file', piece.job, attempt, whole.send, whole.began_at, whole.built_at, whole.scope_digest, whole.since, true,
-                whole.period_end, whole.source_time, piece."end" - piece.start, piece.taken, piece.dropped, piece.dropped > 0)
-        RETURNING id INTO part;
+        INSERT INTO export_jobs (
+            id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, created_at,
+            woken_at, known_system, known_timeline, trace_parent, piece_of
+        )
+        VALUES (
+            piece.job, own.tenant_id, 'Queued', 1, own.destination_id, own.scope, own.priority, piece.key,
+            own.created_by, clock_timestamp(), clock_timestamp(), here.system, here.timeline, own.trace_parent,
+            coalesce(own.replaces_job_id, named)
+        );
+        INSERT INTO kept_files (
+            job_id, upload_id, clear_upload_id, name, row_count, is_encrypted, is_fixed, keep, needs_second_person
+        )
+        VALUES (
+            piece.job, piece.upload_id, piece.clear_upload_id, piece.name, piece.row_count, piece.is_encrypted, true,
+            keep_for, false
+        );
+        INSERT INTO row_batches (
+            record_id, kind, job_id, attempt_id, send, began_at, built_at, scope_digest, since, counts_debts,
+            period_end, source_time, rows_read, rows_taken, rows_dropped, has_debts
+        )
+        VALUES (
+            whole.record_id, 'file', piece.job, attempt, whole.send, whole.began_at, whole.built_at, whole.scope_digest,
+            whole.since, true, whole.period_end, whole.source_time, piece."end" - piece.start, piece.taken,
+            piece.dropped, piece.dropped > 0
+        )
+        RETURNING id
+        INTO part;
         INSERT INTO row_files (upload_id, batch_id, positions) VALUES (piece.upload_id, part, '{[0,)}');
         PERFORM add_wakeup(piece.job, own.priority, clock_timestamp());
         parts := parts || part;
@@ -120,6 +181,7 @@ BEGIN
     PERFORM divide_batch(whole.id, parts, starts, upper(positions));
     RETURN 'Done';
 END $$;
-COMMENT ON FUNCTION add_pieces IS 'Creates the jobs of some consecutive pieces, and gives each its stored file and its rows.';
+COMMENT ON FUNCTION add_pieces IS
+    'Creates the jobs of some consecutive pieces, and gives each its stored file and its rows.';
 REVOKE ALL ON FUNCTION add_pieces FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION add_pieces TO waybill_worker;

@@ -1,87 +1,151 @@
--- The job of a run sends nothing. It waits in the queue for its pieces, and is Completed only when the partner has all of them.
+-- The job of a run sends nothing.
+-- It waits in the queue for its pieces, and is Completed only when the partner has all of them.
 
-CREATE FUNCTION undelivered_pieces(run uuid) RETURNS TABLE (original uuid, standing text, ended_at timestamptz) LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION undelivered_pieces(run uuid) RETURNS TABLE (original uuid, standing text, ended_at timestamptz)
+LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
-    SELECT id, 'under_way', NULL::timestamptz FROM export_jobs
+    SELECT id, 'under_way', NULL::timestamptz
+    FROM export_jobs
     WHERE piece_of = run AND status IN ('Queued', 'Running', 'Delivering') AND replaces_job_id IS NULL
     UNION ALL
-    SELECT first.id, CASE WHEN (shown).status <> 'Failed' THEN standing_of_piece(shown)
-                          WHEN fate_of_rows(shown) = 'in_doubt' THEN 'unknown'
-                          WHEN awaits_standing_order(shown) IS NOT NULL THEN 'under_way' ELSE standing_of_piece(shown) END,
+    SELECT first.id,
+           CASE
+               WHEN (shown).status <> 'Failed' THEN standing_of_piece(shown)
+               WHEN fate_of_rows(shown) = 'in_doubt' THEN 'unknown'
+               WHEN awaits_standing_order(shown) IS NOT NULL THEN 'under_way'
+               ELSE standing_of_piece(shown)
+           END,
            -- Evidence may show only later that a piece has not arrived.
-           (SELECT coalesce(max(recorded_at), first.created_at) FROM export_attempt_events WHERE job_id = (shown).id AND kind <> 'DeliveryEvidence')
-    FROM export_jobs AS first, LATERAL (
-        SELECT shown FROM export_jobs AS shown WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key
-        ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1) AS latest
-    WHERE first.piece_of = run AND first.status IN ('Failed', 'OutcomeUnknown', 'Canceled', 'Stopped', 'Rejected') AND first.replaces_job_id IS NULL
+           (
+               SELECT coalesce(max(recorded_at), first.created_at)
+               FROM export_attempt_events
+               WHERE job_id = (shown).id AND kind <> 'DeliveryEvidence'
+           )
+    FROM export_jobs AS first,
+         LATERAL (
+             SELECT shown
+             FROM export_jobs AS shown
+             WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key
+             ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1
+         ) AS latest
+    WHERE first.piece_of = run
+      AND first.status IN ('Failed', 'OutcomeUnknown', 'Canceled', 'Stopped', 'Rejected')
+      AND first.replaces_job_id IS NULL
       AND (shown).status <> 'Completed';
 END $$;
-COMMENT ON FUNCTION undelivered_pieces IS 'The pieces of a run that have not arrived, with the standing of each and the time at which it ended.';
+COMMENT ON FUNCTION undelivered_pieces IS
+    'The pieces of a run that have not arrived, with the standing of each and the time at which it ended.';
 REVOKE ALL ON FUNCTION undelivered_pieces FROM PUBLIC;
 
-CREATE FUNCTION pieces_have_begun(run uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
-BEGIN
-    RETURN EXISTS (SELECT FROM public.export_jobs AS piece
-                   WHERE piece_of = run AND (delivery_authorized_at IS NOT NULL OR delivery_forgotten) AND (public.arrival_of(piece)).arrival <> 'never');
-END $$;
-COMMENT ON FUNCTION pieces_have_begun IS 'True if a piece of the run has reached the partner, or may have.';
-
-CREATE FUNCTION pieces_owe_rows(run uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
-BEGIN
-    RETURN EXISTS (
-        SELECT FROM export_jobs AS piece, LATERAL (
-            SELECT batch FROM row_batches AS batch WHERE job_id = piece.id AND (piece.status <> 'Completed' OR was_passed OR has_debts) OFFSET 0) AS own
-        WHERE piece_of = run AND EXISTS (SELECT FROM rows_owed_by(batch) OFFSET 0));
-END $$;
-COMMENT ON FUNCTION pieces_owe_rows IS 'True if rows that a piece of the run had must still go into another file, or arrive in it.';
-REVOKE ALL ON FUNCTION pieces_owe_rows FROM PUBLIC;
-
-CREATE FUNCTION next_step_of_run(own export_jobs, delivery deliveries, missing bigint) RETURNS text LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION next_step_of_run(own export_jobs, delivery deliveries, missing bigint) RETURNS text
+LANGUAGE plpgsql STABLE AS $$
 DECLARE
     run uuid := delivery.original_job_id;
-    may_build boolean := NOT EXISTS (SELECT FROM cancellation_requests WHERE tenant_id = own.tenant_id AND job_id = own.id);
-    has_pieces boolean := (SELECT rules @? '$.rows.queries.*.in_pieces' FROM destinations WHERE id = own.destination_id);
+    may_build boolean := NOT EXISTS (
+        SELECT FROM cancellation_requests WHERE tenant_id = own.tenant_id AND job_id = own.id
+    );
+    has_pieces boolean := (
+        SELECT rules @? '$.rows.queries.*.in_pieces' FROM destinations WHERE id = own.destination_id
+    );
     rest record;
 BEGIN
     SELECT bool_or(standing IN ('failed', 'unknown')) AS is_open, bool_or(is_carried) AS is_carried,
            bool_or(is_due AND ended_at > delivery.pieces_built_at) AS is_due,
-           bool_or(standing = 'unsent' OR rows > 0 OR (standing = 'postponed' AND EXISTS (
-               SELECT FROM row_batches AS batch, LATERAL (SELECT key FROM row_entries WHERE batch_id = batch.id OFFSET 0) AS entry
-               WHERE job_id = original AND (SELECT kind FROM row_batches WHERE id = (SELECT batch_id FROM row_entries WHERE key = entry.key AND is_current))
-                                           IS DISTINCT FROM 'file' OFFSET 0))) AS lacks_rows
+           bool_or(
+               standing = 'unsent'
+               OR rows > 0
+               OR (
+                   standing = 'postponed'
+                   AND EXISTS (
+                       SELECT FROM row_batches AS batch,
+                              LATERAL (SELECT key FROM row_entries WHERE batch_id = batch.id OFFSET 0) AS entry
+                       WHERE job_id = original
+                         AND (
+                             SELECT kind
+                             FROM row_batches
+                             WHERE id = (SELECT batch_id FROM row_entries WHERE key = entry.key AND is_current)
+                         ) IS DISTINCT FROM 'file'
+                       OFFSET 0
+                   )
+               )
+           ) AS lacks_rows
     INTO rest
-    FROM undelivered_pieces(run), LATERAL (
-        SELECT count(*) AS rows, bool_or(is_carried) AS is_carried, bool_or(NOT is_carried AND NOT needs_person) AS is_due
-        FROM row_batches AS batch, rows_owed_by(batch) WHERE standing = 'postponed' AND job_id = original) AS owed;
+    FROM undelivered_pieces(run),
+         LATERAL (
+             SELECT count(*) AS rows, bool_or(is_carried) AS is_carried,
+                    bool_or(NOT is_carried AND NOT needs_person) AS is_due
+             FROM row_batches AS batch, rows_owed_by(batch)
+             WHERE standing = 'postponed' AND job_id = original
+         ) AS owed;
     -- Ten builds in a row without a delivery show that the API is more than busy.
-    IF may_build AND (missing > 0 OR (rest.is_due AND has_pieces AND 10 > (
-           SELECT count(*) FROM row_batches WHERE job_id = own.id AND built_at > (
-               SELECT coalesce(max(publish_intended_at), '-infinity') FROM export_jobs WHERE piece_of = run AND status = 'Completed')))) THEN
+    IF may_build
+       AND (
+           missing > 0
+           OR (
+               rest.is_due
+               AND has_pieces
+               AND 10 > (
+                   SELECT count(*)
+                   FROM row_batches
+                   WHERE job_id = own.id
+                     AND built_at > (
+                         SELECT coalesce(max(publish_intended_at), '-infinity')
+                         FROM export_jobs
+                         WHERE piece_of = run AND status = 'Completed'
+                     )
+               )
+           )
+       )
+    THEN
         RETURN 'build';
-    ELSIF rest.is_open OR (may_build AND (rest.is_carried OR EXISTS (
-              -- Another run may have taken the rows of an interrupted build.
-              SELECT FROM batches_of_delivery(own.tenant_id, own.delivery_key) AS batch, rows_owed_by(batch) WHERE is_carried AND NOT is_surplus))) THEN
+    ELSIF rest.is_open
+       OR (
+           may_build
+           AND (
+               rest.is_carried
+               OR EXISTS (
+                   -- Another run may have taken the rows of an interrupted build.
+                   SELECT FROM batches_of_delivery(own.tenant_id, own.delivery_key) AS batch, rows_owed_by(batch)
+                   WHERE is_carried AND NOT is_surplus
+               )
+           )
+       )
+    THEN
         RETURN 'wait';
     END IF;
     RETURN CASE WHEN missing > 0 OR rest.lacks_rows THEN 'end' ELSE 'complete' END;
 END $$;
-COMMENT ON FUNCTION next_step_of_run IS 'What a queued run does once none of its pieces is under way: build, wait, complete, or end without being complete.';
+COMMENT ON FUNCTION next_step_of_run IS
+    'What a queued run does once none of its pieces is under way: build, wait, complete, or end without being '
+    'complete.';
 REVOKE ALL ON FUNCTION next_step_of_run FROM PUBLIC;
 
-CREATE FUNCTION troubled_pieces(run export_jobs, most integer) RETURNS TABLE (job uuid, delivery_key text, name text, state text)
+CREATE FUNCTION troubled_pieces(run export_jobs, most integer)
+RETURNS TABLE (job uuid, delivery_key text, name text, state text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp ROWS 5 AS $$
 DECLARE
     problem uuid;
 BEGIN
     FOR problem IN
-        SELECT id FROM problems AS one WHERE tenant_id = run.tenant_id AND closed_at IS NULL AND destination_id = run.destination_id
-          AND (SELECT piece_of FROM export_jobs AS piece WHERE tenant_id = one.tenant_id AND piece.delivery_key = one.delivery_key LIMIT 1)
-              = coalesce(run.replaces_job_id, run.id)
+        SELECT id
+        FROM problems AS one
+        WHERE tenant_id = run.tenant_id
+          AND closed_at IS NULL
+          AND destination_id = run.destination_id
+          AND (
+              SELECT piece_of
+              FROM export_jobs AS piece
+              WHERE tenant_id = one.tenant_id AND piece.delivery_key = one.delivery_key
+              LIMIT 1
+          ) = coalesce(run.replaces_job_id, run.id)
         ORDER BY opened_at
     LOOP
-        RETURN QUERY SELECT one.job_id, one.delivery_key, (SELECT kept.name FROM kept_files AS kept WHERE job_id = one.job_id), one.state
-                     FROM open_problems AS one WHERE id = problem AND needs_person;
+        RETURN QUERY
+        SELECT one.job_id, one.delivery_key, (SELECT kept.name FROM kept_files AS kept WHERE job_id = one.job_id),
+               one.state
+        FROM open_problems AS one
+        WHERE id = problem AND needs_person;
         most := most - FOUND::integer;
         EXIT WHEN most = 0;
     END LOOP;
@@ -91,9 +155,12 @@ REVOKE ALL ON FUNCTION troubled_pieces FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION troubled_pieces TO waybill_api, waybill_corrector, waybill_reader;
 
 CREATE FUNCTION describe_pieces(own export_jobs) RETURNS jsonb
-LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off SET enable_seqscan = off AS $$
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
+SET enable_seqscan = off AS $$
 DECLARE
-    delivery deliveries := (SELECT one FROM deliveries AS one WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key);
+    delivery deliveries := (
+        SELECT one FROM deliveries AS one WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+    );
     run uuid := delivery.original_job_id;
     created record;
     rest record;
@@ -101,32 +168,61 @@ BEGIN
     IF delivery.last_piece IS NULL THEN
         RETURN NULL;
     END IF;
-    SELECT count(*) FILTER (WHERE replaces_job_id IS NULL) AS pieces, coalesce(sum(row_count) FILTER (WHERE status = 'Completed'), 0) AS rows
-    INTO created FROM export_jobs WHERE piece_of = run;
-    SELECT count(*) AS pieces, count(*) FILTER (WHERE standing = 'under_way') AS under_way, count(*) FILTER (WHERE standing = 'failed') AS failed,
-           count(*) FILTER (WHERE standing = 'unknown') AS unknown, count(*) FILTER (WHERE standing = 'unsent') AS unsent,
+    SELECT count(*) FILTER (WHERE replaces_job_id IS NULL) AS pieces,
+           coalesce(sum(row_count) FILTER (WHERE status = 'Completed'), 0) AS rows
+    INTO created
+    FROM export_jobs
+    WHERE piece_of = run;
+    SELECT count(*) AS pieces, count(*) FILTER (WHERE standing = 'under_way') AS under_way,
+           count(*) FILTER (WHERE standing = 'failed') AS failed,
+           count(*) FILTER (WHERE standing = 'unknown') AS unknown,
+           count(*) FILTER (WHERE standing = 'unsent') AS unsent,
            -- Later pieces have taken the place of these.
-           count(*) FILTER (WHERE standing = 'postponed' AND (own.status = 'Completed' OR ended_at < delivery.pieces_built_at)) AS followed
-    INTO rest FROM undelivered_pieces(run);
+           count(*) FILTER (
+               WHERE standing = 'postponed' AND (own.status = 'Completed' OR ended_at < delivery.pieces_built_at)
+           ) AS followed
+    INTO rest
+    FROM undelivered_pieces(run);
     RETURN (to_jsonb(rest) - 'pieces' - 'followed') || jsonb_build_object(
-        'total', greatest(delivery.planned_pieces, created.pieces) - rest.followed, 'delivered', created.pieces - rest.pieces,
-        'delivered_rows', created.rows, 'last_number', delivery.last_piece, 'has_begun', pieces_have_begun(run),
+        'total', greatest(delivery.planned_pieces, created.pieces) - rest.followed,
+        'delivered', created.pieces - rest.pieces,
+        'delivered_rows', created.rows,
+        'last_number', delivery.last_piece,
+        'has_begun', pieces_have_begun(run),
         'problems', ARRAY(SELECT to_jsonb(one) FROM troubled_pieces(own, 5) AS one),
-        'next', CASE WHEN own.status <> 'Queued' THEN NULL WHEN rest.under_way > 0 THEN 'wait'
-                     ELSE next_step_of_run(own, delivery, delivery.planned_pieces - created.pieces) END);
+        'next', CASE
+            WHEN own.status <> 'Queued' THEN NULL
+            WHEN rest.under_way > 0 THEN 'wait'
+            ELSE next_step_of_run(own, delivery, delivery.planned_pieces - created.pieces)
+        END
+    );
 END $$;
-COMMENT ON FUNCTION describe_pieces IS 'How far the pieces of a run have come, and what the run does next. Null for any other job.';
+COMMENT ON FUNCTION describe_pieces IS
+    'How far the pieces of a run have come, and what the run does next. Null for any other job.';
 REVOKE ALL ON FUNCTION describe_pieces FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION describe_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+GRANT EXECUTE ON FUNCTION describe_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE FUNCTION state_with_pieces(tenant uuid, key text, OUT state text, OUT job uuid)
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
 DECLARE
-    run uuid := (SELECT original_job_id FROM deliveries WHERE tenant_id = tenant AND delivery_key = key AND last_piece IS NOT NULL);
+    run uuid := (
+        SELECT original_job_id
+        FROM deliveries
+        WHERE tenant_id = tenant AND delivery_key = key AND last_piece IS NOT NULL
+    );
     pieces jsonb;
 BEGIN
     SELECT own.state, own.job INTO state, job FROM delivery_state(tenant, key) AS own;
-    IF state = 'delivered' AND EXISTS (SELECT FROM unread_results WHERE job_id = job UNION ALL SELECT FROM unread_results WHERE run IS NOT NULL AND run_id = run) THEN
+    IF state = 'delivered'
+       AND EXISTS (
+           SELECT FROM unread_results
+           WHERE job_id = job
+           UNION ALL
+           SELECT FROM unread_results
+           WHERE run IS NOT NULL AND run_id = run
+       )
+    THEN
         state := 'contradicted';
     END IF;
     IF run IS NULL THEN
@@ -138,15 +234,29 @@ BEGIN
         WHEN state NOT IN ('delivered', 'rows_settled') THEN state
         WHEN pieces -> 'under_way' <> '0' THEN 'waiting'
         WHEN pieces_owe_rows(run) THEN 'rows_to_follow'
-        WHEN pieces -> 'unsent' <> '0' OR EXISTS (
-            SELECT FROM export_jobs AS piece WHERE piece_of = run AND (
-                SELECT true FROM problems AS one WHERE tenant_id = tenant AND delivery_key = piece.delivery_key
-                                                   AND closed_as = 'dismissed' AND one.state = 'contradicted' LIMIT 1)) THEN 'dismissed'
-        ELSE state END;
+        WHEN pieces -> 'unsent' <> '0'
+            OR EXISTS (
+                SELECT FROM export_jobs AS piece
+                WHERE piece_of = run
+                  AND (
+                      SELECT true
+                      FROM problems AS one
+                      WHERE tenant_id = tenant
+                        AND delivery_key = piece.delivery_key
+                        AND closed_as = 'dismissed'
+                        AND one.state = 'contradicted'
+                      LIMIT 1
+                  )
+            ) THEN 'dismissed'
+        ELSE state
+    END;
 END $$;
-COMMENT ON FUNCTION state_with_pieces IS 'The state of a delivery on a line that also stands for its pieces. Their problems are their own, so delivery_state leaves them out.';
+COMMENT ON FUNCTION state_with_pieces IS
+    'The state of a delivery on a line that also stands for its pieces. Their problems are their own, so '
+    'delivery_state leaves them out.';
 REVOKE ALL ON FUNCTION state_with_pieces FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION state_with_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+GRANT EXECUTE ON FUNCTION state_with_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE FUNCTION complete_run(named uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -158,29 +268,7 @@ BEGIN
     WHERE id = named AND (SELECT NOT job_is_held(own) AND describe_pieces(own) ->> 'next' = 'complete');
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION complete_run IS 'Moves a run from Queued to Completed if all its pieces have arrived. No login may take that edge by itself.';
+COMMENT ON FUNCTION complete_run IS
+    'Moves a run from Queued to Completed if all its pieces have arrived. No login may take that edge by itself.';
 REVOKE ALL ON FUNCTION complete_run FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION complete_run TO waybill_worker;
-
-CREATE FUNCTION cancel_pieces(named uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
-DECLARE
-    own public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = named);
-    run uuid := coalesce(own.replaces_job_id, named);
-BEGIN
-    PERFORM public.wake_set(own.piece_of) WHERE own.piece_of IS NOT NULL;
-    IF NOT EXISTS (SELECT FROM public.export_jobs WHERE piece_of = run) THEN
-        RETURN 'Done';
-    END IF;
-    -- Cutoff 2 of a piece waits for these locks, or the next statement sees it.
-    PERFORM FROM public.export_jobs WHERE piece_of = run AND status IN ('Queued', 'Running', 'Failed') ORDER BY id FOR NO KEY UPDATE;
-    IF EXISTS (SELECT FROM public.export_jobs AS one WHERE piece_of = run AND status IN ('Queued', 'Running') AND public.job_is_held(one)) THEN
-        RETURN 'HistoryUnknown';
-    END IF;
-    -- A piece that has failed after its publish stays a problem, so that it is never called canceled.
-    PERFORM public.cancel_part(one, person, why) FROM public.export_jobs AS one
-    WHERE piece_of = run AND stop_request_id IS NULL
-      AND (status IN ('Queued', 'Running') OR (status = 'Failed' AND (public.arrival_of(one)).arrival = 'never'));
-    PERFORM public.wake_set(run);
-    RETURN CASE WHEN public.pieces_have_begun(run) THEN 'TooLate' ELSE 'Done' END;
-END $$;
-COMMENT ON FUNCTION cancel_pieces IS 'Cancels those pieces of a run that have not left. TooLate says that others have, or may have. The caller holds the lock of the named job.';

@@ -1,20 +1,17 @@
 -- A replacement must not put an older file in the place of a newer one.
 
--- The file of a resend is as old as that of the first delivery.
-CREATE FUNCTION first_due(job export_jobs) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
-BEGIN
-    RETURN (SELECT greatest(created_at, not_before) FROM public.export_jobs WHERE id = coalesce(job.resends, job.replaces_job_id, job.id));
-END $$;
-COMMENT ON FUNCTION first_due IS 'When the original of this job''s key could start. Of two deliveries, the one with the later time is the newer.';
-
-CREATE FUNCTION newer_delivery(own export_jobs) RETURNS TABLE (newer_job uuid, arrived boolean) LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION newer_delivery(own export_jobs) RETURNS TABLE (newer_job uuid, arrived boolean)
+LANGUAGE plpgsql STABLE AS $$
 DECLARE
     due timestamptz := public.first_due(own);
     place public.final_name_uses;
     -- A job's name is recorded only at cutoff 2. Before that it is known if the destination has just one name.
     has_one_name boolean := EXISTS (
         SELECT FROM public.destinations
-        WHERE id = own.destination_id AND contract @> '{"names_reused": true}' AND manifest #>> '{names,final}' !~ '[{*?]');
+        WHERE id = own.destination_id
+          AND contract @> '{"names_reused": true}'
+          AND manifest #>> '{names,final}' !~ '[{*?]'
+    );
 BEGIN
     SELECT used.* INTO place
     FROM public.export_jobs AS job JOIN public.final_name_uses AS used ON used.job_id = job.id
@@ -45,20 +42,34 @@ BEGIN
         END IF;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION newer_delivery IS 'The latest job of a newer delivery under the same file name as this job''s, if its file may have arrived or is on its way.';
+COMMENT ON FUNCTION newer_delivery IS
+    'The latest job of a newer delivery under the same file name as this job''s, if its file may have arrived or is '
+    'on its way.';
 
 CREATE FUNCTION is_overtaken(replacement export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN replacement.replaces_job_id IS NOT NULL AND EXISTS (
-        SELECT FROM public.newer_delivery(replacement) AS newer JOIN public.export_jobs AS job ON job.id = newer.newer_job
-        WHERE newer.arrived
-          AND (replacement.standing_order_id IS NOT NULL
-               -- A person may put an older file back, but has not decided that about a file that left after the decision.
-               OR (job.publish_intended_at > replacement.created_at
-                   AND EXISTS (SELECT FROM public.destinations
-                               WHERE id = replacement.destination_id AND contract ->> 'overwrites_last' IS NOT NULL))));
+    RETURN replacement.replaces_job_id IS NOT NULL
+        AND EXISTS (
+            SELECT FROM public.newer_delivery(replacement) AS newer
+            JOIN public.export_jobs AS job ON job.id = newer.newer_job
+            WHERE newer.arrived
+              AND (
+                  replacement.standing_order_id IS NOT NULL
+                  -- A person may put an older file back, but has not decided that about a file that left after the
+                  -- decision.
+                  OR (
+                      job.publish_intended_at > replacement.created_at
+                      AND EXISTS (
+                          SELECT FROM public.destinations
+                          WHERE id = replacement.destination_id AND contract ->> 'overwrites_last' IS NOT NULL
+                      )
+                  )
+              )
+        );
 END $$;
-COMMENT ON FUNCTION is_overtaken IS 'True if this replacement must not be published, because a newer file may have arrived under its name. Policy asks before the claim, and the publish fence asks again while the job holds the name.';
+COMMENT ON FUNCTION is_overtaken IS
+    'True if this replacement must not be published, because a newer file may have arrived under its name. Policy '
+    'asks before the claim, and the publish fence asks again while the job holds the name.';
 
 CREATE FUNCTION guard_replacement() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -71,17 +82,28 @@ BEGIN
     NEW.piece_of := original.piece_of;
     NEW.resends := original.resends;
     SELECT * INTO kept FROM file_for_replacement(NEW.tenant_id, NEW.delivery_key) WHERE NOT NEW.builds_anew;
-    IF (SELECT released_by FROM turns WHERE original_job_id = coalesce(of_set, NEW.replaces_job_id) FOR SHARE) IS NOT NULL
-       OR (SELECT removed_at FROM uploads
-           WHERE id = coalesce(kept.upload_id, (SELECT upload_id FROM deliveries WHERE tenant_id = NEW.tenant_id AND delivery_key = NEW.delivery_key))
-           FOR SHARE) IS NOT NULL
+    IF (
+        SELECT released_by FROM turns WHERE original_job_id = coalesce(of_set, NEW.replaces_job_id) FOR SHARE
+    ) IS NOT NULL
+       OR (
+           SELECT removed_at
+           FROM uploads
+           WHERE id = coalesce(
+               kept.upload_id,
+               (SELECT upload_id FROM deliveries WHERE tenant_id = NEW.tenant_id AND delivery_key = NEW.delivery_key)
+           )
+           FOR SHARE
+       ) IS NOT NULL
        OR (kept.job_id IS NULL AND coalesce(of_set, NEW.resends, NEW.piece_of) IS NOT NULL)
-       OR (of_set IS NOT NULL AND set_has_ended(of_set)) THEN
+       OR (of_set IS NOT NULL AND set_has_ended(of_set))
+    THEN
         RETURN NULL;
     END IF;
     -- An approval covers one arrival.
     IF arrival_of_delivery(NEW.tenant_id, NEW.delivery_key) <> 'never' THEN
-        SELECT NULL, NULL, NULL, false, NULL INTO kept.token_issued_by, kept.approved_by, kept.approved_at, kept.approved_by_second_person, kept.waits_because;
+        SELECT NULL, NULL, NULL, false, NULL
+        INTO kept.token_issued_by, kept.approved_by, kept.approved_at, kept.approved_by_second_person,
+             kept.waits_because;
     END IF;
     IF kept.job_id IS NOT NULL THEN
         SELECT NEW.id, true INTO kept.job_id, kept.is_fixed;
@@ -89,7 +111,9 @@ BEGIN
     END IF;
     RETURN NEW;
 END $$;
-COMMENT ON FUNCTION guard_replacement IS 'Skips a replacement whose turn was released, whose content is gone or whose set has ended. Any other gets the kept file, if there is one.';
+COMMENT ON FUNCTION guard_replacement IS
+    'Skips a replacement whose turn was released, whose content is gone or whose set has ended. Any other gets the '
+    'kept file, if there is one.';
 
 CREATE TRIGGER guard_replacement BEFORE INSERT ON export_jobs
     FOR EACH ROW WHEN (NEW.replaces_job_id IS NOT NULL) EXECUTE FUNCTION guard_replacement();

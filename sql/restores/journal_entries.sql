@@ -6,8 +6,11 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 BEGIN
     RETURN QUERY
     SELECT format('rows %s %s', own.id, number), own.id, number
-    FROM export_jobs AS job, rows_carried_by(job) AS carried, LATERAL (SELECT * FROM row_batches WHERE id = carried.batch_id OFFSET 0) AS own,
-         generate_series(lower(carried.positions) >> 14, (least(upper(carried.positions), own.rows_read) - 1) >> 14) AS number
+    FROM export_jobs AS job, rows_carried_by(job) AS carried,
+         LATERAL (SELECT * FROM row_batches WHERE id = carried.batch_id OFFSET 0) AS own,
+         generate_series(
+             lower(carried.positions) >> 14, (least(upper(carried.positions), own.rows_read) - 1) >> 14
+         ) AS number
     -- The rows of a resend are on record with the first delivery.
     WHERE job.id = named AND job.resends IS NULL AND own.rows_taken > 0;
 END $$;
@@ -15,36 +18,62 @@ COMMENT ON FUNCTION journal_row_parts IS 'Divides the rows of a job''s file into
 REVOKE ALL ON FUNCTION journal_row_parts FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION journal_row_parts TO waybill_worker;
 
-CREATE FUNCTION packed_rows(batch bigint, chunk integer, positions int4multirange) RETURNS text LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION packed_rows(batch bigint, chunk integer, positions int4multirange) RETURNS text
+LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN (SELECT replace(encode(string_agg(uuid_send(key) || int8send(coalesce(digest, 0)) || int4send(position), ''), 'base64'), E'\n', '')
-            FROM row_entries WHERE batch_id = batch AND position >> 14 = chunk AND position <@ positions);
+    RETURN (
+        SELECT replace(
+            encode(string_agg(uuid_send(key) || int8send(coalesce(digest, 0)) || int4send(position), ''), 'base64'),
+            E'\n', ''
+        )
+        FROM row_entries
+        WHERE batch_id = batch AND position >> 14 = chunk AND position <@ positions
+    );
 END $$;
-COMMENT ON FUNCTION packed_rows IS 'Some entries of a batch, in Base64. A row takes 28 bytes: the digests of its key and its values, and its position.';
+COMMENT ON FUNCTION packed_rows IS
+    'Some entries of a batch, in Base64. A row takes 28 bytes: the digests of its key and its values, and its '
+    'position.';
 REVOKE ALL ON FUNCTION packed_rows FROM PUBLIC;
 
 CREATE FUNCTION journal_rows(named uuid, batch bigint, chunk integer) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    carried int4multirange := (SELECT positions FROM export_jobs AS job, rows_carried_by(job) WHERE id = named AND batch_id = batch);
+    carried int4multirange := (
+        SELECT positions FROM export_jobs AS job, rows_carried_by(job) WHERE id = named AND batch_id = batch
+    );
 BEGIN
-    RETURN format('{"rows":"%s","amounts":[%s]%s}',
-        packed_rows(batch, chunk, carried),
-        (SELECT string_agg(format('[%s,"%s",%s]', position, amount, to_json(currency)), ',') FROM row_amounts
-         WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ carried),
-        (SELECT ',"labels":"' || replace(encode(string_agg(uuid_send(label) || int8send(file) || int4send(position) || int4send(member), ''), 'base64'), E'\n', '') || '"'
-         FROM row_labels WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ carried));
+    RETURN format(
+        '{"rows":"%s","amounts":[%s]%s}', packed_rows(batch, chunk, carried),
+        (
+            SELECT string_agg(format('[%s,"%s",%s]', position, amount, to_json(currency)), ',')
+            FROM row_amounts
+            WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ carried
+        ),
+        (
+            SELECT ',"labels":"' || replace(
+                encode(
+                    string_agg(uuid_send(label) || int8send(file) || int4send(position) || int4send(member), ''),
+                    'base64'
+                ),
+                E'\n', ''
+            ) || '"'
+            FROM row_labels
+            WHERE batch_id = batch AND position >= chunk << 14 AND position < (chunk + 1) << 14 AND position <@ carried
+        )
+    );
 END $$;
 COMMENT ON FUNCTION journal_rows IS 'One part of a file''s rows, as JSON. A label takes 32 bytes.';
 REVOKE ALL ON FUNCTION journal_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION journal_rows TO waybill_worker;
 
-CREATE FUNCTION journaled_rows(content jsonb) RETURNS TABLE (key uuid, digest bigint, place integer) LANGUAGE plpgsql IMMUTABLE AS $$
+CREATE FUNCTION journaled_rows(content jsonb) RETURNS TABLE (key uuid, digest bigint, place integer)
+LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
     packed bytea := decode(content ->> 'rows', 'base64');
 BEGIN
     RETURN QUERY
-    SELECT encode(substr(packed, start, 16), 'hex')::uuid, ('x' || encode(substr(packed, start + 16, 8), 'hex'))::bit(64)::bigint,
+    SELECT encode(substr(packed, start, 16), 'hex')::uuid,
+           ('x' || encode(substr(packed, start + 16, 8), 'hex'))::bit(64)::bigint,
            ('x' || encode(substr(packed, start + 24, 4), 'hex'))::bit(32)::integer
     FROM generate_series(1, length(packed), 28) AS start;
 END $$;
@@ -62,35 +91,71 @@ BEGIN
     written := jsonb_build_object(
         'job', job,
         'delivery', delivery,
-        'events', ARRAY(SELECT one FROM export_attempt_events AS one WHERE job_id = job.id AND attempt_id = job.attempt_id ORDER BY id),
-        'requests', ARRAY(SELECT one FROM idempotency_keys AS one
-                          WHERE answer ->> 'job' = job.id::text AND operation IN ('create', 'job.resend', 'action.resend', 'destination.run_now')),
+        'events', ARRAY(
+            SELECT one
+            FROM export_attempt_events AS one
+            WHERE job_id = job.id AND attempt_id = job.attempt_id
+            ORDER BY id
+        ),
+        'requests', ARRAY(
+            SELECT one
+            FROM idempotency_keys AS one
+            WHERE answer ->> 'job' = job.id::text
+              AND operation IN ('create', 'job.resend', 'action.resend', 'destination.run_now')
+        ),
         'name', (SELECT one FROM final_name_uses AS one WHERE job_id = job.id),
         'turn', (SELECT one FROM turns AS one WHERE original_job_id = job.id),
         'content', (SELECT one FROM content_digests AS one WHERE job_id = job.id),
-        'reference', (SELECT reference FROM file_references WHERE destination_id = job.destination_id AND sha256 = job.expected_file_sha256));
+        'reference', (
+            SELECT reference
+            FROM file_references
+            WHERE destination_id = job.destination_id AND sha256 = job.expected_file_sha256
+        )
+    );
     IF job.status <> 'Delivering' THEN
         written := written || jsonb_build_object(
-            'cancellations', ARRAY(SELECT one FROM cancellation_requests AS one WHERE tenant_id = job.tenant_id AND job_id = job.id));
+            'cancellations', ARRAY(
+                SELECT one FROM cancellation_requests AS one WHERE tenant_id = job.tenant_id AND job_id = job.id
+            )
+        );
     END IF;
     IF job.occurrence IS NOT NULL OR job.replaces_job_id IS NOT NULL THEN
-        written := written || coalesce((
-            SELECT jsonb_build_object('scheduled', bound, 'schedule', (
-                       SELECT jsonb_build_object('name', name, 'scope', definition -> 'scope', 'first_start', first_start,
-                                                 'definition', sha256(convert_to(definition::text, 'UTF8')))
-                       FROM schedules WHERE chain = bound.chain))
-            FROM scheduled_jobs AS bound WHERE job_id = job.id), '{}');
+        written := written || coalesce(
+            (
+                SELECT jsonb_build_object(
+                    'scheduled', bound,
+                    'schedule', (
+                        SELECT jsonb_build_object(
+                            'name', name,
+                            'scope', definition -> 'scope',
+                            'first_start', first_start,
+                            'definition', sha256(convert_to(definition::text, 'UTF8'))
+                        )
+                        FROM schedules
+                        WHERE chain = bound.chain
+                    )
+                )
+                FROM scheduled_jobs AS bound
+                WHERE job_id = job.id
+            ),
+            '{}'
+        );
     END IF;
     IF coalesce(kept.upload_id, delivery.upload_id) IS NOT NULL THEN
         written := written || jsonb_build_object(
             'kept', kept,
             'sizes', (SELECT sizes FROM member_sizes WHERE job_id = job.id),
-            'uploads', ARRAY(SELECT one FROM uploads AS one
-                             WHERE id = ANY (ARRAY[delivery.upload_id, kept.upload_id, kept.clear_upload_id, kept.rows_upload_id])));
+            'uploads', ARRAY(
+                SELECT one
+                FROM uploads AS one
+                WHERE id = ANY (ARRAY[delivery.upload_id, kept.upload_id, kept.clear_upload_id, kept.rows_upload_id])
+            )
+        );
     END IF;
     RETURN written;
 END $$;
-COMMENT ON FUNCTION journal_job IS 'A job with the rows of other tables that belong to it, but without the content of its file.';
+COMMENT ON FUNCTION journal_job IS
+    'A job with the rows of other tables that belong to it, but without the content of its file.';
 REVOKE ALL ON FUNCTION journal_job FROM PUBLIC;
 
 CREATE FUNCTION journal_batches(job export_jobs) RETURNS jsonb[] LANGUAGE plpgsql STABLE AS $$
@@ -102,9 +167,18 @@ BEGIN
             'last_skip', (SELECT max(built_at) FROM row_batches WHERE record_id = own.record_id AND kind = 'skip'),
             'parts', ARRAY(SELECT part FROM journal_row_parts(job.id) WHERE batch = own.id),
             'files', ARRAY(SELECT one FROM row_files AS one WHERE batch_id = own.id),
-            -- A query with a period would not find these rows again. Some of them are enough to keep the delivery from being green.
-            'debts', ARRAY(SELECT jsonb_build_array(key, digest) FROM row_debts WHERE own.has_debts AND batch_id = own.id LIMIT 16384))
-        FROM rows_carried_by(job) AS carried, LATERAL (SELECT * FROM row_batches WHERE id = carried.batch_id OFFSET 0) AS own);
+            -- A query with a period would not find these rows again.
+            -- Some of them are enough to keep the delivery from being green.
+            'debts', ARRAY(
+                SELECT jsonb_build_array(key, digest)
+                FROM row_debts
+                WHERE own.has_debts AND batch_id = own.id
+                LIMIT 16384
+            )
+        )
+        FROM rows_carried_by(job) AS carried,
+             LATERAL (SELECT * FROM row_batches WHERE id = carried.batch_id OFFSET 0) AS own
+    );
 END $$;
 COMMENT ON FUNCTION journal_batches IS 'The batches whose rows are in a job''s file.';
 REVOKE ALL ON FUNCTION journal_batches FROM PUBLIC;
@@ -112,12 +186,26 @@ REVOKE ALL ON FUNCTION journal_batches FROM PUBLIC;
 -- A plan that was made while there were few jobs would read and sort all of the destination's.
 CREATE FUNCTION earlier_delivery(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_sort = off AS $$
 BEGIN
-    RETURN (SELECT jsonb_build_object('attempt', attempt_id, 'at', publish_intended_at, 'key', delivery_key, 'by', claimed_by)
-            FROM (SELECT * FROM export_jobs WHERE destination_id = own.destination_id AND created_at < own.created_at
-                  ORDER BY created_at DESC LIMIT 10) AS recent
-            WHERE status = 'Completed' AND publish_intended_at IS NOT NULL LIMIT 1);
+    RETURN (
+        SELECT jsonb_build_object(
+            'attempt', attempt_id,
+            'at', publish_intended_at,
+            'key', delivery_key,
+            'by', claimed_by
+        )
+        FROM (
+            SELECT *
+            FROM export_jobs
+            WHERE destination_id = own.destination_id AND created_at < own.created_at
+            ORDER BY created_at DESC LIMIT 10
+        ) AS recent
+        WHERE status = 'Completed' AND publish_intended_at IS NOT NULL
+        LIMIT 1
+    );
 END $$;
-COMMENT ON FUNCTION earlier_delivery IS 'A recent delivery to the same destination. If a restore forgets it and no journal has it, then a journal is missing.';
+COMMENT ON FUNCTION earlier_delivery IS
+    'A recent delivery to the same destination. If a restore forgets it and no journal has it, then a journal is '
+    'missing.';
 REVOKE ALL ON FUNCTION earlier_delivery FROM PUBLIC;
 
 CREATE FUNCTION journal_entry(named uuid, fence jsonb) RETURNS text
@@ -130,13 +218,24 @@ BEGIN
     SELECT * INTO own FROM export_jobs WHERE id = named;
     IF coalesce(own.replaces_job_id, own.member_of, own.piece_of) IS NOT NULL THEN
         relatives := ARRAY(
-            SELECT journal_job(job) FROM export_jobs AS job
-            WHERE tenant_id = own.tenant_id AND id <> named AND delivery_key = ANY (ARRAY[own.delivery_key, owed_key(own)] || ARRAY(
-                SELECT delivery_key FROM export_jobs WHERE id = own.piece_of
-                UNION ALL
-                -- The first file of a set says which others must follow.
-                SELECT delivery_key FROM export_jobs WHERE member_of = own.member_of AND own.delivery_key LIKE '%/1'))
-            ORDER BY coalesce(member_of, piece_of) NULLS FIRST, created_at);
+            SELECT journal_job(job)
+            FROM export_jobs AS job
+            WHERE tenant_id = own.tenant_id
+              AND id <> named
+              AND delivery_key = ANY (
+                  ARRAY[own.delivery_key, owed_key(own)] || ARRAY(
+                      SELECT delivery_key
+                      FROM export_jobs
+                      WHERE id = own.piece_of
+                      UNION ALL
+                      -- The first file of a set says which others must follow.
+                      SELECT delivery_key
+                      FROM export_jobs
+                      WHERE member_of = own.member_of AND own.delivery_key LIKE '%/1'
+                  )
+              )
+            ORDER BY coalesce(member_of, piece_of) NULLS FIRST, created_at
+        );
     END IF;
     IF own.resends IS NULL AND EXISTS (SELECT FROM row_records WHERE destination_id = own.destination_id) THEN
         batches := journal_batches(own);
@@ -145,6 +244,7 @@ BEGIN
         'own', journal_job(own), 'fence', fence, 'relatives', relatives, 'batches', batches,
         'earlier', earlier_delivery(own))::text;
 END $$;
-COMMENT ON FUNCTION journal_entry IS 'What a host writes to its journal at the publish fence. fence is the detail of that event.';
+COMMENT ON FUNCTION journal_entry IS
+    'What a host writes to its journal at the publish fence. fence is the detail of that event.';
 REVOKE ALL ON FUNCTION journal_entry FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION journal_entry TO waybill_worker;

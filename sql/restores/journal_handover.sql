@@ -1,4 +1,5 @@
--- During a hold, each host hands in the lines of its journal that the database has forgotten. They count as evidence from then on.
+-- During a hold, each host hands in the lines of its journal that the database has forgotten.
+-- They count as evidence from then on.
 
 CREATE FUNCTION last_acceptance() RETURNS timestamptz LANGUAGE sql STABLE
     RETURN (SELECT coalesce(max(recorded_at), '-infinity') FROM accepted_losses WHERE job_id IS NULL);
@@ -8,8 +9,11 @@ CREATE FUNCTION present_journal(journal uuid, its_place text, its_end text) RETU
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     IF NOT EXISTS (SELECT FROM journals WHERE id = journal AND seen_at > clock_timestamp() - interval '10 seconds') THEN
-        INSERT INTO journals (id, place, seen_at, audit_copied_to) SELECT journal, its_place, clock_timestamp(), coalesce(max(id), 0) FROM audit
-        ON CONFLICT (id) DO UPDATE SET seen_at = excluded.seen_at;
+        INSERT INTO journals (id, place, seen_at, audit_copied_to)
+        SELECT journal, its_place, clock_timestamp(), coalesce(max(id), 0)
+        FROM audit
+        ON CONFLICT (id) DO UPDATE
+        SET seen_at = excluded.seen_at;
     END IF;
     IF installation_is_held() THEN
         RETURN (SELECT here::text FROM journals, database_history() AS here
@@ -19,21 +23,37 @@ BEGIN
     PERFORM confirm_answered_records();
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION present_journal IS 'Notes that a journal exists. If the journal must be handed in, it returns the database_history for which that is done.';
+COMMENT ON FUNCTION present_journal IS
+    'Notes that a journal exists. If the journal must be handed in, it returns the database_history for which that is '
+    'done.';
 REVOKE ALL ON FUNCTION present_journal FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION present_journal TO waybill_corrector, waybill_worker;
 
 CREATE FUNCTION forgotten_attempts(jobs uuid[], attempts uuid[], fences timestamptz[]) RETURNS uuid[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT ARRAY(
-        SELECT attempt FROM unnest(jobs, attempts, fences) AS one (job, attempt, fenced)
+        SELECT attempt
+        FROM unnest(jobs, attempts, fences) AS one (job, attempt, fenced)
         WHERE fenced > (SELECT last_acceptance())
           -- A request_line_id begins with the id of its entry.
-          AND NOT EXISTS (SELECT FROM audit WHERE id = ('x' || encode(uuid_send(attempt), 'hex'))::bit(64)::bigint AND recorded_at = fenced OFFSET 0)
-          AND (EXISTS (SELECT FROM journal_lines WHERE attempt_id = attempt)
-               OR (SELECT attempt_id = attempt AND publish_intended_at IS NOT NULL AND status <> 'Delivering' FROM export_jobs WHERE id = job) IS NOT TRUE))
+          AND NOT EXISTS (
+              SELECT FROM audit
+              WHERE id = ('x' || encode(uuid_send(attempt), 'hex'))::bit(64)::bigint AND recorded_at = fenced
+              OFFSET 0
+          )
+          AND (
+              EXISTS (SELECT FROM journal_lines WHERE attempt_id = attempt)
+              OR (
+                  SELECT attempt_id = attempt AND publish_intended_at IS NOT NULL AND status <> 'Delivering'
+                  FROM export_jobs
+                  WHERE id = job
+              ) IS NOT TRUE
+          )
+    )
 $$;
-COMMENT ON FUNCTION forgotten_attempts IS 'Those of these publishes of which the backup lacks the fence or the outcome, and those of these requests that it lacks.';
+COMMENT ON FUNCTION forgotten_attempts IS
+    'Those of these publishes of which the backup lacks the fence or the outcome, and those of these requests that it '
+    'lacks.';
 REVOKE ALL ON FUNCTION forgotten_attempts FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION forgotten_attempts TO waybill_corrector, waybill_worker;
 
@@ -43,14 +63,19 @@ DECLARE
     line record;
 BEGIN
     FOR line IN
-        SELECT one.* FROM unnest(lines) AS written, jsonb_to_record(written::jsonb) AS one (job uuid, attempt uuid, part text, at timestamptz, content jsonb)
+        SELECT one.*
+        FROM unnest(lines) AS written,
+             jsonb_to_record(written::jsonb) AS one (job uuid, attempt uuid, part text, at timestamptz, content jsonb)
         WHERE installation_is_held()
     LOOP
         IF line.part = 'witness' THEN
             PERFORM present_witness(line.job, line.attempt, line.at);
         ELSE
             INSERT INTO journal_lines (attempt_id, part, job_id, journal_id, fenced_at, content)
-            VALUES (line.attempt, line.part, line.job, journal, CASE line.part WHEN 'publish' THEN line.at END, line.content) ON CONFLICT DO NOTHING;
+            VALUES (
+                line.attempt, line.part, line.job, journal, CASE line.part WHEN 'publish' THEN line.at END, line.content
+            )
+            ON CONFLICT DO NOTHING;
         END IF;
     END LOOP;
 END $$;
@@ -66,22 +91,36 @@ COMMENT ON FUNCTION finish_handover IS 'Records that a journal was read to its e
 REVOKE ALL ON FUNCTION finish_handover FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION finish_handover TO waybill_corrector, waybill_worker;
 
-CREATE FUNCTION journaled_deliveries()
-RETURNS TABLE (attempt uuid, tenant uuid, destination uuid, key text, file text, has_arrived boolean, is_returned boolean,
-               lacks_rows boolean, serial bigint)
+CREATE FUNCTION journaled_deliveries() RETURNS TABLE (
+    attempt uuid, tenant uuid, destination uuid, key text, file text, has_arrived boolean, is_returned boolean,
+    lacks_rows boolean, serial bigint
+)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT line.attempt_id, (first #>> '{job,tenant_id}')::uuid, (first #>> '{job,destination_id}')::uuid,
            content #>> '{own,job,delivery_key}', content #>> '{own,job,expected_file_name}',
-           EXISTS (SELECT FROM journal_lines WHERE attempt_id = line.attempt_id AND part = 'outcome' AND content ->> 'status' = 'Completed'),
+           EXISTS (
+               SELECT FROM journal_lines
+               WHERE attempt_id = line.attempt_id AND part = 'outcome' AND content ->> 'status' = 'Completed'
+           ),
            line.is_returned, line.lacks_rows, (first #>> '{turn,serial}')::bigint
     FROM journal_lines AS line, coalesce(content #> '{relatives,0}', content -> 'own') AS first
     -- A statement that follows an acceptance is still about the time before it.
-    WHERE part = 'publish' AND fenced_at > coalesce((
-        SELECT recorded_at FROM accepted_losses, database_history() AS here
-        WHERE job_id IS NULL AND (accepted_losses.system, accepted_losses.timeline) <> (here.system, here.timeline) ORDER BY id DESC LIMIT 1), '-infinity')
+    WHERE part = 'publish'
+      AND fenced_at > coalesce(
+          (
+              SELECT recorded_at
+              FROM accepted_losses, database_history() AS here
+              WHERE job_id IS NULL
+                AND (accepted_losses.system, accepted_losses.timeline) <> (here.system, here.timeline)
+              ORDER BY id DESC LIMIT 1
+          ),
+          '-infinity'
+      )
     ORDER BY fenced_at
 $$;
-COMMENT ON FUNCTION journaled_deliveries IS 'What the journals say was published in the time that the latest restore has lost. People''s statements are compared with it.';
+COMMENT ON FUNCTION journaled_deliveries IS
+    'What the journals say was published in the time that the latest restore has lost. People''s statements are '
+    'compared with it.';
 REVOKE ALL ON FUNCTION journaled_deliveries FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION journaled_deliveries TO waybill_corrector;
 
@@ -90,5 +129,59 @@ CREATE FUNCTION answers_about_forgotten_files(destination uuid) RETURNS SETOF te
     WHERE destination_id = destination AND needs_person AND read_at > last_acceptance()
       AND EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id AND why_untied = 'fits_none')
 $$;
-COMMENT ON FUNCTION answers_about_forgotten_files IS 'The answers that were fetched since the latest restore, and fit no delivery.';
+COMMENT ON FUNCTION answers_about_forgotten_files IS
+    'The answers that were fetched since the latest restore, and fit no delivery.';
 REVOKE ALL ON FUNCTION answers_about_forgotten_files FROM PUBLIC;
+
+CREATE FUNCTION unrecorded_deliveries(destination uuid) RETURNS text[]
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT ARRAY(
+        SELECT DISTINCT called
+        FROM row_records AS known,
+             LATERAL (
+                 SELECT EXISTS (
+                     SELECT FROM row_batches
+                     WHERE record_id = known.id
+                       AND kind = 'skip'
+                       AND built_at > (SELECT max(recorded_at) FROM accepted_losses)
+                 )
+             ) AS since (has_skipped),
+             LATERAL (
+                 SELECT delivery_key
+                 FROM export_jobs AS job
+                 WHERE NOT has_skipped
+                   AND destination_id = destination
+                   AND status = 'Completed'
+                   AND delivery_forgotten
+                   AND job.created_at > coalesce(
+                       (SELECT began_at FROM row_batches WHERE id = restored_after), '-infinity'
+                   )
+                   AND NOT EXISTS (
+                       SELECT FROM rows_carried_by(job)
+                       JOIN row_batches ON id = batch_id
+                       WHERE record_id = known.id AND built_at IS NOT NULL
+                   )
+                 UNION ALL
+                 SELECT format('the file that the answer %s is about', name)
+                 FROM answers_about_forgotten_files(destination) AS name
+                 WHERE NOT has_skipped
+                 UNION ALL
+                 SELECT key
+                 FROM journaled_deliveries() AS one
+                 WHERE NOT has_skipped
+                   AND one.destination = known.destination_id
+                   AND has_arrived
+                   AND (lacks_rows OR NOT is_returned)
+             ) AS delivery (called)
+        WHERE destination_id = destination
+          AND retired_at IS NULL
+          AND send = 'once'
+          AND wait_of_record(known) = 'restored'
+        ORDER BY called LIMIT 10
+    )
+$$;
+COMMENT ON FUNCTION unrecorded_deliveries IS
+    'Some deliveries that a person, an answer or a journal shows to have arrived in the time that a restore has lost, '
+    'and whose rows nobody has skipped since.';
+REVOKE ALL ON FUNCTION unrecorded_deliveries FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION unrecorded_deliveries TO waybill_api;

@@ -1,46 +1,110 @@
--- Hosts also copy some entries of the audit to their journals. A recovery repeats none of those requests. It lists them, and disables
--- a destination where a forgotten decision was to keep something from leaving.
+-- Hosts also copy some entries of the audit to their journals. A recovery repeats none of those requests. It lists
+-- them, and disables a destination where a forgotten decision was to keep something from leaving.
 
 CREATE FUNCTION request_line_id(entry bigint, recorded timestamptz) RETURNS uuid LANGUAGE sql IMMUTABLE
     RETURN encode(int8send(entry) || timestamptz_send(recorded), 'hex')::uuid;
-COMMENT ON FUNCTION request_line_id IS 'Names an entry of the audit in every journal. Its id alone is given out again after a restore.';
+COMMENT ON FUNCTION request_line_id IS
+    'Names an entry of the audit in every journal. Its id alone is given out again after a restore.';
 
 CREATE FUNCTION journal_requests(journal uuid, OUT last_id bigint, OUT requests jsonb)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT max(entry.id), coalesce(jsonb_agg(jsonb_build_object(
-               'job', coalesce(job.id, line), 'attempt', line, 'part', 'request', 'at', recorded_at,
-               'content', jsonb_build_object('entry', entry, 'destination', destination.id, 'key', job.delivery_key,
-                                             'write_off', CASE WHEN action IN ('write_off_rows', 'resend_rows') THEN journal_write_off(entry.detail) END,
-                                             'run', CASE WHEN job.occurrence IS NOT NULL AND action IN ('job.cancel', 'job.give_up', 'job.dismiss', 'job.edit')
-                                                         THEN journal_job(job) - 'turn' - 'kept' - 'uploads' - 'name' END)) ORDER BY entry.id)
-           FILTER (WHERE action IN ('refusing_answer', 'add_answer', 'write_off_rows', 'resend_rows') OR origin IS NOT NULL AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore') AND CASE
-               WHEN action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now') THEN job.id IS NOT NULL AND job.publish_intended_at IS NULL
-               WHEN action = 'job.cancel' THEN coalesce(job.cancellation_request_id, job.stop_request_id) IS NOT NULL
-               WHEN action = 'job.edit' THEN job.version > 1
-               WHEN action IN ('row.skip', 'row.decide') THEN outcome IS NULL OR EXISTS (
-                   SELECT FROM row_records AS known JOIN row_batches ON record_id = known.id
-                   WHERE destination_id = destination.id AND kind = 'skip' AND built_at > recorded_at)
-               WHEN action IN ('destination.pause', 'destination.retire') THEN NOT destination.enabled
-               WHEN action = 'destination.enable' THEN destination.enabled
-               WHEN action IN ('destination.state_serial', 'job.give_up', 'row.release') THEN coalesce(outcome IN ('Counting', 'Held', 'GivenUp', 'Released', 'NotKnown'), true)
-               ELSE action IN ('job.cancel_many', 'job.dismiss', 'job.correct', 'job.reconcile', 'schedule.skip_period', 'token.revoke') END), '[]')
+    SELECT max(entry.id),
+           coalesce(
+               jsonb_agg(
+                   jsonb_build_object(
+                       'job', coalesce(job.id, line),
+                       'attempt', line,
+                       'part', 'request',
+                       'at', recorded_at,
+                       'content', jsonb_build_object(
+                           'entry', entry,
+                           'destination', destination.id,
+                           'key', job.delivery_key,
+                           'write_off', CASE
+                               WHEN action IN ('write_off_rows', 'resend_rows') THEN journal_write_off(entry.detail)
+                           END,
+                           'run', CASE
+                               WHEN job.occurrence IS NOT NULL
+                                   AND action IN ('job.cancel', 'job.give_up', 'job.dismiss', 'job.edit')
+                               THEN journal_job(job) - 'turn' - 'kept' - 'uploads' - 'name'
+                           END
+                       )
+                   )
+                   ORDER BY entry.id
+               ) FILTER (
+                   WHERE action IN ('refusing_answer', 'add_answer', 'write_off_rows', 'resend_rows')
+                      OR origin IS NOT NULL
+                          AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore')
+                          AND CASE
+                              WHEN action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now')
+                                  THEN job.id IS NOT NULL AND job.publish_intended_at IS NULL
+                              WHEN action = 'job.cancel'
+                                  THEN coalesce(job.cancellation_request_id, job.stop_request_id) IS NOT NULL
+                              WHEN action = 'job.edit' THEN job.version > 1
+                              WHEN action IN ('row.skip', 'row.decide')
+                                  THEN outcome IS NULL
+                                      OR EXISTS (
+                                          SELECT FROM row_records AS known
+                                          JOIN row_batches ON record_id = known.id
+                                          WHERE destination_id = destination.id
+                                            AND kind = 'skip'
+                                            AND built_at > recorded_at
+                                      )
+                              WHEN action IN ('destination.pause', 'destination.retire') THEN NOT destination.enabled
+                              WHEN action = 'destination.enable' THEN destination.enabled
+                              WHEN action IN ('destination.state_serial', 'job.give_up', 'row.release')
+                                  THEN coalesce(
+                                      outcome IN ('Counting', 'Held', 'GivenUp', 'Released', 'NotKnown'), true
+                                  )
+                              ELSE action IN (
+                                  'job.cancel_many', 'job.dismiss', 'job.correct', 'job.reconcile',
+                                  'schedule.skip_period', 'token.revoke'
+                              )
+                          END
+               ),
+               '[]'
+           )
     -- A call takes at most ten megabytes of rows.
-    FROM (SELECT (one).* FROM (SELECT one, sum(upper(positions) - lower(positions)) OVER (ORDER BY id) AS rows
-                               FROM audit AS one, CAST(CASE WHEN action IN ('write_off_rows', 'resend_rows') THEN detail ->> 'positions' END AS int4multirange) AS positions
-                               WHERE id > (SELECT audit_copied_to FROM journals WHERE id = journal) ORDER BY id LIMIT 5000) AS next
-          WHERE coalesce(rows, 0) <= 250000) AS entry
+    FROM (
+        SELECT (one).*
+        FROM (
+            SELECT one, sum(upper(positions) - lower(positions)) OVER (ORDER BY id) AS rows
+            FROM audit AS one,
+                 CAST(
+                     CASE
+                         WHEN action IN ('write_off_rows', 'resend_rows') THEN detail ->> 'positions'
+                     END AS int4multirange
+                 ) AS positions
+            WHERE id > (SELECT audit_copied_to FROM journals WHERE id = journal)
+            ORDER BY id LIMIT 5000
+        ) AS next
+        WHERE coalesce(rows, 0) <= 250000
+    ) AS entry
     CROSS JOIN request_line_id(entry.id, recorded_at) AS line
     CROSS JOIN CAST(CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target END AS uuid) AS subject
-    LEFT JOIN destinations AS named ON named.id = coalesce(subject, (SELECT id FROM destinations WHERE (tenant_id, name) = (entry.tenant_id, target)))
+    LEFT JOIN destinations AS named
+        ON named.id = coalesce(
+            subject, (SELECT id FROM destinations WHERE (tenant_id, name) = (entry.tenant_id, target))
+        )
     -- These two entries do not name the job that they have created.
-    LEFT JOIN export_jobs AS job ON job.id = CASE WHEN action IN ('job.resend', 'destination.run_now') THEN (
-        SELECT id FROM export_jobs WHERE destination_id = coalesce(named.id, (SELECT destination_id FROM export_jobs WHERE id = subject))
-                                     AND created_at >= recorded_at AND created_by = actor ORDER BY created_at LIMIT 1) ELSE subject END
+    LEFT JOIN export_jobs AS job
+        ON job.id = CASE
+            WHEN action IN ('job.resend', 'destination.run_now') THEN (
+                SELECT id
+                FROM export_jobs
+                WHERE destination_id = coalesce(named.id, (SELECT destination_id FROM export_jobs WHERE id = subject))
+                  AND created_at >= recorded_at
+                  AND created_by = actor
+                ORDER BY created_at LIMIT 1
+            )
+            ELSE subject
+        END
     LEFT JOIN destinations AS destination ON destination.id = coalesce(named.id, job.destination_id)
     -- By then the entries before it have committed, and most requests have ended.
     WHERE recorded_at < statement_timestamp() - interval '1 second'
 $$;
-COMMENT ON FUNCTION journal_requests IS 'The next lines that a journal takes from the audit, and the last entry that was considered.';
+COMMENT ON FUNCTION journal_requests IS
+    'The next lines that a journal takes from the audit, and the last entry that was considered.';
 REVOKE ALL ON FUNCTION journal_requests FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION journal_requests TO waybill_worker;
 
@@ -52,121 +116,213 @@ COMMENT ON FUNCTION note_copied_requests IS 'Records that a journal has what jou
 REVOKE ALL ON FUNCTION note_copied_requests FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_copied_requests TO waybill_worker;
 
-CREATE FUNCTION lost_requests() RETURNS TABLE (line uuid, entry audit, destination uuid, key text, holds_back boolean, is_returned boolean)
+CREATE FUNCTION lost_requests()
+RETURNS TABLE (line uuid, entry audit, destination uuid, key text, holds_back boolean, is_returned boolean)
 LANGUAGE sql STABLE AS $$
     WITH lost AS (
-        SELECT line.attempt_id, job_id, is_returned, entry, action, (content ->> 'destination')::uuid AS destination, content ->> 'key' AS key, job.status,
-               content ->> 'run' IS NOT NULL AS is_scheduled
-        FROM journal_lines AS line CROSS JOIN jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
+        SELECT line.attempt_id, job_id, is_returned, entry, action, (content ->> 'destination')::uuid AS destination,
+               content ->> 'key' AS key, job.status, content ->> 'run' IS NOT NULL AS is_scheduled
+        FROM journal_lines AS line
+        CROSS JOIN jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
         LEFT JOIN export_jobs AS job ON job.id = job_id
-        WHERE part = 'request' AND action NOT IN ('refusing_answer', 'add_answer', 'write_off_rows', 'resend_rows') AND recorded_at > last_acceptance())
+        WHERE part = 'request'
+          AND action NOT IN ('refusing_answer', 'add_answer', 'write_off_rows', 'resend_rows')
+          AND recorded_at > last_acceptance()
+    )
     SELECT attempt_id, entry, destination, key,
-           action IN ('job.cancel', 'job.edit', 'row.skip', 'row.decide', 'destination.pause', 'destination.retire', 'destination.state_serial')
-           OR (action = 'job.cancel_many' OR action = 'job.give_up' AND coalesce(status IN ('Queued', 'Running'), is_scheduled)) IS TRUE
-           OR (action IN ('job.give_up', 'job.correct') AND EXISTS (SELECT FROM row_records WHERE destination_id = destination AND send <> 'all')),
+           action IN (
+               'job.cancel', 'job.edit', 'row.skip', 'row.decide', 'destination.pause', 'destination.retire',
+               'destination.state_serial'
+           )
+               OR (
+                   action = 'job.cancel_many'
+                   OR action = 'job.give_up' AND coalesce(status IN ('Queued', 'Running'), is_scheduled)
+               ) IS TRUE
+               OR (
+                   action IN ('job.give_up', 'job.correct')
+                   AND EXISTS (SELECT FROM row_records WHERE destination_id = destination AND send <> 'all')
+               ),
            is_returned
     FROM lost AS own
     WHERE CASE
-        WHEN action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now') THEN
-            NOT EXISTS (SELECT FROM deliveries WHERE tenant_id = (entry).tenant_id AND delivery_key = key)
-            AND job_id NOT IN (SELECT job_id FROM lost WHERE action = 'job.cancel')
+        WHEN action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now')
+            THEN NOT EXISTS (SELECT FROM deliveries WHERE tenant_id = (entry).tenant_id AND delivery_key = key)
+                AND job_id NOT IN (SELECT job_id FROM lost WHERE action = 'job.cancel')
         WHEN action IN ('job.cancel', 'job.edit') THEN coalesce(status IN ('Queued', 'Running'), is_scheduled)
         -- Its rows are written off again, and no job of it can still be sent.
-        WHEN action IN ('row.skip', 'row.decide', 'job.give_up') AND NOT coalesce(status IN ('Queued', 'Running'), is_scheduled) THEN (
-            SELECT bool_and(is_returned) FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS noted
-            WHERE part = 'request' AND noted.action = 'write_off_rows' AND noted.target = destination::text AND noted.actor = (entry).actor
+        WHEN action IN ('row.skip', 'row.decide', 'job.give_up')
+            AND NOT coalesce(status IN ('Queued', 'Running'), is_scheduled)
+        THEN (
+            SELECT bool_and(is_returned)
+            FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS noted
+            WHERE part = 'request'
+              AND noted.action = 'write_off_rows'
+              AND noted.target = destination::text
+              AND noted.actor = (entry).actor
               AND noted.recorded_at BETWEEN (entry).recorded_at AND (entry).recorded_at + interval '30 minutes'
               AND noted.detail -> 'reason' = (entry).detail -> 'reason'
-              AND coalesce((entry).detail #>> '{stated,rows}', 'written_off') = 'written_off') IS NOT TRUE
+              AND coalesce((entry).detail #>> '{stated,rows}', 'written_off') = 'written_off'
+        ) IS NOT TRUE
         WHEN action = 'job.reconcile' THEN status = 'OutcomeUnknown'
-        -- If a later file has taken released rows, to release them again would send them twice. The journals of 0.4.0 lack these rows.
+        -- If a later file has taken released rows, to release them again would send them twice.
+        -- The journals of 0.4.0 lack these rows.
         WHEN action = 'row.release' THEN (
-            SELECT CASE WHEN EXISTS (SELECT FROM row_records AS known JOIN row_batches ON record_id = known.id
-                                     WHERE destination_id = destination AND kind = 'file' AND began_at > (entry).recorded_at)
-                        THEN bool_and(is_withheld) IS TRUE ELSE bool_or(is_withheld) IS NOT FALSE END
-            FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS noted, journaled_rows(content -> 'write_off') AS one,
+            SELECT CASE
+                WHEN EXISTS (
+                    SELECT FROM row_records AS known
+                    JOIN row_batches ON record_id = known.id
+                    WHERE destination_id = destination AND kind = 'file' AND began_at > (entry).recorded_at
+                ) THEN bool_and(is_withheld) IS TRUE
+                ELSE bool_or(is_withheld) IS NOT FALSE
+            END
+            FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS noted,
+                 journaled_rows(content -> 'write_off') AS one,
                  coalesce((holder_of_row(one.key)).began_at < noted.recorded_at, false) AS is_withheld
-            WHERE part = 'request' AND noted.action = 'resend_rows' AND noted.target = destination::text AND noted.detail -> 'reason' = (entry).detail -> 'reason'
-              AND noted.recorded_at BETWEEN (entry).recorded_at AND (entry).recorded_at + interval '30 minutes')
-        WHEN action IN ('destination.pause', 'destination.retire', 'destination.enable') THEN
-            (action = 'destination.retire' OR is_returned OR (SELECT enabled = (action = 'destination.pause') FROM destinations WHERE id = destination))
-            AND NOT EXISTS (SELECT FROM lost WHERE destination = own.destination AND (entry).recorded_at > (own.entry).recorded_at
-                                               AND action IN ('destination.pause', 'destination.enable'))
-        WHEN action = 'destination.state_serial' THEN
-            NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = destination AND publish_intended_at > (entry).recorded_at)
-        ELSE true END
+            WHERE part = 'request'
+              AND noted.action = 'resend_rows'
+              AND noted.target = destination::text
+              AND noted.detail -> 'reason' = (entry).detail -> 'reason'
+              AND noted.recorded_at BETWEEN (entry).recorded_at AND (entry).recorded_at + interval '30 minutes'
+        )
+        WHEN action IN ('destination.pause', 'destination.retire', 'destination.enable') THEN (
+            action = 'destination.retire'
+            OR is_returned
+            OR (SELECT enabled = (action = 'destination.pause') FROM destinations WHERE id = destination)
+        )
+        AND NOT EXISTS (
+            SELECT FROM lost
+            WHERE destination = own.destination
+              AND (entry).recorded_at > (own.entry).recorded_at
+              AND action IN ('destination.pause', 'destination.enable')
+        )
+        WHEN action = 'destination.state_serial' THEN NOT EXISTS (
+            SELECT FROM export_jobs WHERE destination_id = destination AND publish_intended_at > (entry).recorded_at
+        )
+        ELSE true
+    END
     ORDER BY (entry).recorded_at
 $$;
-COMMENT ON FUNCTION lost_requests IS 'The requests of the lost time that still matter once the deliveries have returned. holds_back: without it, something could leave that should not.';
+COMMENT ON FUNCTION lost_requests IS
+    'The requests of the lost time that still matter once the deliveries have returned. holds_back: without it, '
+    'something could leave that should not.';
 REVOKE ALL ON FUNCTION lost_requests FROM PUBLIC;
 
 CREATE FUNCTION return_ended_runs() RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM return_job(run)
-    FROM (SELECT DISTINCT ON (job.occurrence, job.id) run
-          FROM journal_lines, jsonb_extract_path(content, 'run') AS run, jsonb_populate_record(NULL::export_jobs, run -> 'job') AS job
-          WHERE part = 'request' AND job.created_at > last_acceptance() AND job.status IN ('Canceled', 'Stopped', 'Failed', 'Rejected')
-            AND job.publish_intended_at IS NULL AND job.destination_id IN (SELECT id FROM destinations)
-            AND NOT EXISTS (SELECT FROM deliveries WHERE (tenant_id, delivery_key) = (job.tenant_id, job.delivery_key))
-          ORDER BY job.occurrence, job.id) AS ended;
+    FROM (
+        SELECT DISTINCT ON (job.occurrence, job.id) run
+        FROM journal_lines, jsonb_extract_path(content, 'run') AS run,
+             jsonb_populate_record(NULL::export_jobs, run -> 'job') AS job
+        WHERE part = 'request'
+          AND job.created_at > last_acceptance()
+          AND job.status IN ('Canceled', 'Stopped', 'Failed', 'Rejected')
+          AND job.publish_intended_at IS NULL
+          AND job.destination_id IN (SELECT id FROM destinations)
+          AND NOT EXISTS (SELECT FROM deliveries WHERE (tenant_id, delivery_key) = (job.tenant_id, job.delivery_key))
+        ORDER BY job.occurrence, job.id
+    ) AS ended;
 END $$;
-COMMENT ON FUNCTION return_ended_runs IS 'Puts the scheduled jobs on record that a person has ended in the lost time. Their schedules would otherwise create them again.';
+COMMENT ON FUNCTION return_ended_runs IS
+    'Puts the scheduled jobs on record that a person has ended in the lost time. Their schedules would otherwise '
+    'create them again.';
 REVOKE ALL ON FUNCTION return_ended_runs FROM PUBLIC;
 
 CREATE FUNCTION return_refusing_answers() RETURNS void LANGUAGE sql AS $$
-    INSERT INTO answers (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, added_by, added_because, stands_for,
-                         read_at, outcome, needs_person, problem)
-    SELECT lost.id, lost.tenant_id, destination_id, lost.name, listed_bytes, listed_modified, listed_at, added_by, added_because, stands_for,
-           clock_timestamp(), 'unreadable', true,
+    INSERT INTO answers (
+        id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, added_by, added_because,
+        stands_for, read_at, outcome, needs_person, problem
+    )
+    SELECT lost.id, lost.tenant_id, destination_id, lost.name, listed_bytes, listed_modified, listed_at, added_by,
+           added_because, stands_for, clock_timestamp(), 'unreadable', true,
            format('a restore has lost this answer%s; add it again', ' to ' || (content #>> '{entry,detail,about}'))
-    FROM journal_lines, jsonb_populate_record(NULL::answers, content #> '{entry,detail}') AS lost JOIN destinations ON destinations.id = destination_id
-    WHERE part = 'request' AND content #>> '{entry,action}' = 'add_answer' ON CONFLICT DO NOTHING;
-    INSERT INTO answers (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, read_at, outcome, needs_person, problem)
-    SELECT lost.id, lost.tenant_id, destination_id, lost.name, listed_bytes, listed_modified, listed_at, clock_timestamp(), 'unreadable', true,
-           format('a restore has lost this answer, which may have refused rows or a file%s; unless it is fetched again, ask the partner to send it once more',
-                  ' of ' || (content #>> '{entry,detail,about}'))
-    FROM journal_lines, jsonb_populate_record(NULL::answers, content #> '{entry,detail}') AS lost JOIN destinations ON destinations.id = destination_id
-    WHERE part = 'request' AND content #>> '{entry,action}' = 'refusing_answer' ON CONFLICT DO NOTHING
+    FROM journal_lines, jsonb_populate_record(NULL::answers, content #> '{entry,detail}') AS lost
+    JOIN destinations ON destinations.id = destination_id
+    WHERE part = 'request' AND content #>> '{entry,action}' = 'add_answer'
+    ON CONFLICT DO NOTHING;
+    INSERT INTO answers (
+        id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, read_at, outcome, needs_person,
+        problem
+    )
+    SELECT lost.id, lost.tenant_id, destination_id, lost.name, listed_bytes, listed_modified, listed_at,
+           clock_timestamp(), 'unreadable', true,
+           format(
+               'a restore has lost this answer, which may have refused rows or a file%s; unless it is fetched again, '
+               'ask the partner to send it once more',
+               ' of ' || (content #>> '{entry,detail,about}')
+           )
+    FROM journal_lines, jsonb_populate_record(NULL::answers, content #> '{entry,detail}') AS lost
+    JOIN destinations ON destinations.id = destination_id
+    WHERE part = 'request' AND content #>> '{entry,action}' = 'refusing_answer'
+    ON CONFLICT DO NOTHING
 $$;
-COMMENT ON FUNCTION return_refusing_answers IS 'Lets each lost answer with bad news need a person, until it is fetched again. The partner may have removed it. So does each one that a person had added.';
+COMMENT ON FUNCTION return_refusing_answers IS
+    'Lets each lost answer with bad news need a person, until it is fetched again. The partner may have removed it. '
+    'So does each one that a person had added.';
 REVOKE ALL ON FUNCTION return_refusing_answers FROM PUBLIC;
 
 CREATE FUNCTION return_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
     WITH lost AS (SELECT * FROM lost_requests()),
     noted AS (UPDATE journal_lines SET is_returned = true WHERE attempt_id IN (SELECT line FROM lost)),
     disabled AS (
-        UPDATE destinations AS one SET enabled = false
-        WHERE enabled AND EXISTS (
-            SELECT FROM lost WHERE holds_back AND NOT is_returned AND CASE (entry).action
-                WHEN 'job.cancel_many' THEN coalesce(destination = one.id, (entry).tenant_id = one.tenant_id)
-                    AND EXISTS (SELECT FROM export_jobs WHERE destination_id = one.id AND status IN ('Queued', 'Running')
-                                UNION ALL SELECT FROM schedules WHERE destination_id = one.id)
-                ELSE destination = one.id END)
-        RETURNING id, tenant_id, name),
+        UPDATE destinations AS one
+        SET enabled = false
+        WHERE enabled
+          AND EXISTS (
+              SELECT FROM lost
+              WHERE holds_back
+                AND NOT is_returned
+                AND CASE (entry).action
+                    WHEN 'job.cancel_many'
+                        THEN coalesce(destination = one.id, (entry).tenant_id = one.tenant_id)
+                            AND EXISTS (
+                                SELECT FROM export_jobs
+                                WHERE destination_id = one.id AND status IN ('Queued', 'Running')
+                                UNION ALL
+                                SELECT FROM schedules
+                                WHERE destination_id = one.id
+                            )
+                    ELSE destination = one.id
+                END
+          )
+        RETURNING id, tenant_id, name
+    ),
     recorded AS (
         INSERT INTO audit (tenant_id, actor, action, target, detail, recorded_at, origin, outcome)
         SELECT (entry).tenant_id, (entry).actor, (entry).action,
-               CASE WHEN (entry).action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now') THEN key ELSE (entry).target END,
+               CASE
+                   WHEN (entry).action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now') THEN key
+                   ELSE (entry).target
+               END,
                (entry).detail, (entry).recorded_at, (entry).origin, 'LostInRestore'
-        FROM lost WHERE NOT is_returned
+        FROM lost
+        WHERE NOT is_returned
         UNION ALL
         SELECT tenant_id, person, 'disable_destination', id::text,
-               '{"reason": "a restore has lost a decision about it; the audit has that with the outcome LostInRestore", "needs_person": true}', clock_timestamp(), NULL, NULL
-        FROM disabled)
+               '{"reason": "a restore has lost a decision about it; the audit has that with the outcome '
+               'LostInRestore", "needs_person": true}',
+               clock_timestamp(), NULL, NULL
+        FROM disabled
+    )
     SELECT jsonb_build_object(
         'disabled', ARRAY(SELECT name FROM disabled ORDER BY name),
-        'lost_requests', ARRAY(SELECT jsonb_build_object(
-            'at', (entry).recorded_at, 'by', (entry).actor, 'action', (entry).action, 'outcome', (entry).outcome, 'reason', (entry).detail -> 'reason',
-            'about', coalesce(nullif(concat_ws(' at ', key, (SELECT name FROM destinations WHERE id = destination)), ''), (entry).target)) FROM lost))
+        'lost_requests', ARRAY(
+            SELECT jsonb_build_object(
+                'at', (entry).recorded_at,
+                'by', (entry).actor,
+                'action', (entry).action,
+                'outcome', (entry).outcome,
+                'reason', (entry).detail -> 'reason',
+                'about', coalesce(
+                    nullif(concat_ws(' at ', key, (SELECT name FROM destinations WHERE id = destination)), ''),
+                    (entry).target
+                )
+            )
+            FROM lost
+        )
+    )
 $$;
-COMMENT ON FUNCTION return_requests IS 'Lists the lost requests, notes them in the audit, and disables the destinations at which one of them held something back.';
+COMMENT ON FUNCTION return_requests IS
+    'Lists the lost requests, notes them in the audit, and disables the destinations at which one of them held '
+    'something back.';
 REVOKE ALL ON FUNCTION return_requests FROM PUBLIC;
-
-CREATE FUNCTION disabled_by_recovery(destination uuid) RETURNS text
-LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT CASE WHEN detail ? 'needs_person' THEN detail ->> 'reason' END FROM audit
-    WHERE target = destination::text AND action IN ('disable_destination', 'retire_destination') ORDER BY id DESC LIMIT 1
-$$;
-COMMENT ON FUNCTION disabled_by_recovery IS 'Why a recovery has disabled a destination, until a person disables or retires it too.';
-REVOKE ALL ON FUNCTION disabled_by_recovery FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION disabled_by_recovery TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;

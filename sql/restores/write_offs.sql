@@ -1,8 +1,14 @@
--- A write-off or skip outlives a restore. Hosts copy its rows to their journals, and a recovery records them as skipped.
+-- A write-off or skip outlives a restore.
+-- Hosts copy its rows to their journals, and a recovery records them as skipped.
 
 CREATE FUNCTION journal_write_off(noted jsonb) RETURNS jsonb LANGUAGE sql STABLE AS $$
-    SELECT jsonb_build_object('batch', batch, 'record', known, 'rows', coalesce(packed_rows(batch.id, lower(positions) >> 14, positions), ''))
-    FROM row_batches AS batch JOIN row_records AS known ON known.id = record_id, CAST(noted ->> 'positions' AS int4multirange) AS positions
+    SELECT jsonb_build_object(
+        'batch', batch,
+        'record', known,
+        'rows', coalesce(packed_rows(batch.id, lower(positions) >> 14, positions), '')
+    )
+    FROM row_batches AS batch
+    JOIN row_records AS known ON known.id = record_id, CAST(noted ->> 'positions' AS int4multirange) AS positions
     WHERE batch.id = (noted ->> 'batch')::bigint
 $$;
 COMMENT ON FUNCTION journal_write_off IS 'What a journal keeps of an entry that note_write_off has made.';
@@ -10,10 +16,17 @@ REVOKE ALL ON FUNCTION journal_write_off FROM PUBLIC;
 
 CREATE FUNCTION write_offs_await_journal(OUT is_awaited boolean, OUT has_worker boolean)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT EXISTS (SELECT FROM audit WHERE id > (SELECT max(audit_copied_to) FROM journals) AND action = 'write_off_rows'),
-           EXISTS (SELECT FROM hosts WHERE 'worker' = ANY (roles) AND stopped_at IS NULL AND seen_at > statement_timestamp() - interval '1 minute')
+    SELECT
+        EXISTS (SELECT FROM audit WHERE id > (SELECT max(audit_copied_to) FROM journals) AND action = 'write_off_rows'),
+        EXISTS (
+            SELECT FROM hosts
+            WHERE 'worker' = ANY (roles)
+              AND stopped_at IS NULL
+              AND seen_at > statement_timestamp() - interval '1 minute'
+        )
 $$;
-COMMENT ON FUNCTION write_offs_await_journal IS 'Whether a write-off is in no journal yet, and whether a host is running that will copy it.';
+COMMENT ON FUNCTION write_offs_await_journal IS
+    'Whether a write-off is in no journal yet, and whether a host is running that will copy it.';
 REVOKE ALL ON FUNCTION write_offs_await_journal FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION write_offs_await_journal TO waybill_api, waybill_worker;
 
@@ -32,16 +45,24 @@ BEGIN
     IF entry.action = 'resend_rows' THEN
         -- Only a person repeats the release of a delivered row, because the partner may have accepted it since.
         PERFORM release_rows(known.id, array_agg(key), entry.actor, entry.detail ->> 'reason')
-        FROM journaled_rows(written), holder_of_row(key) AS holder WHERE holder.kind = 'skip' AND holder.began_at < entry.recorded_at HAVING count(*) > 0;
+        FROM journaled_rows(written), holder_of_row(key) AS holder
+        WHERE holder.kind = 'skip' AND holder.began_at < entry.recorded_at
+        HAVING count(*) > 0;
         RETURN;
     END IF;
-    INSERT INTO row_batches (record_id, kind, decided_by, reason, send, began_at, built_at, is_open, rows_read, rows_taken, since, scope_digest)
-    SELECT known.id, 'skip', entry.actor, entry.detail ->> 'reason', was.send, entry.recorded_at, entry.recorded_at, false,
-           was.rows_read, count(*), was.since, was.scope_digest
-    FROM journaled_rows(written) RETURNING * INTO own;
+    INSERT INTO row_batches (
+        record_id, kind, decided_by, reason, send, began_at, built_at, is_open, rows_read, rows_taken, since,
+        scope_digest
+    )
+    SELECT known.id, 'skip', entry.actor, entry.detail ->> 'reason', was.send, entry.recorded_at, entry.recorded_at,
+           false, was.rows_read, count(*), was.since, was.scope_digest
+    FROM journaled_rows(written)
+    RETURNING * INTO own;
     PERFORM return_entries(own, written);
 END $$;
-COMMENT ON FUNCTION return_write_off IS 'Records the rows of a lost write-off as skipped, or undoes that as a person did, unless its ledger no longer exists.';
+COMMENT ON FUNCTION return_write_off IS
+    'Records the rows of a lost write-off as skipped, or undoes that as a person did, unless its ledger no longer '
+    'exists.';
 REVOKE ALL ON FUNCTION return_write_off FROM PUBLIC;
 
 CREATE FUNCTION return_unfinished_releases() RETURNS void LANGUAGE plpgsql AS $$

@@ -1,14 +1,25 @@
--- Only a person ends a debt whose row has not arrived. Each function does one short step, and is called until it returns 0.
+-- Only a person ends a debt whose row has not arrived.
+-- Each function does one short step, and is called until it returns 0.
 
-CREATE FUNCTION note_write_off(named bigint, positions int4multirange, person text, why text, is_undone boolean DEFAULT false) RETURNS void LANGUAGE sql AS $$
+CREATE FUNCTION note_write_off(
+    named bigint, positions int4multirange, person text, why text, is_undone boolean DEFAULT false
+) RETURNS void
+LANGUAGE sql AS $$
     INSERT INTO audit (tenant_id, actor, action, target, detail)
     SELECT tenant_id, person, CASE WHEN is_undone THEN 'resend_rows' ELSE 'write_off_rows' END, destination_id::text,
-           jsonb_build_object('reason', why, 'batch', named, 'positions', positions * int4multirange(int4range(chunk << 14, (chunk + 1) << 14)))
-    FROM row_records AS known JOIN destinations ON destinations.id = destination_id,
-         generate_series(coalesce(lower(positions), 0) >> 14, coalesce(upper(positions) - 1, 0) >> 14) AS chunk
+           jsonb_build_object(
+               'reason', why,
+               'batch', named,
+               'positions', positions * int4multirange(int4range(chunk << 14, (chunk + 1) << 14))
+           )
+    FROM row_records AS known
+    JOIN destinations ON destinations.id = destination_id,
+        generate_series(coalesce(lower(positions), 0) >> 14, coalesce(upper(positions) - 1, 0) >> 14) AS chunk
     WHERE known.id = (SELECT record_id FROM row_batches WHERE id = named)
 $$;
-COMMENT ON FUNCTION note_write_off IS 'Records a write-off or skip, or the release that may undo one, in the audit, in parts of at most 16,384 rows. From there, hosts copy it to their journals.';
+COMMENT ON FUNCTION note_write_off IS
+    'Records a write-off or skip, or the release that may undo one, in the audit, in parts of at most 16,384 rows. '
+    'From there, hosts copy it to their journals.';
 REVOKE ALL ON FUNCTION note_write_off FROM PUBLIC;
 
 CREATE FUNCTION write_off(of_record integer, keys uuid[], person text, words_of_person text) RETURNS void
@@ -16,32 +27,46 @@ LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     skip bigint;
 BEGIN
-    INSERT INTO row_batches (record_id, kind, decided_by, reason, send, built_at, is_open, rows_read, rows_taken, since, scope_digest)
-    SELECT of_record, 'skip', person, words_of_person, send, clock_timestamp(), false, cardinality(keys), cardinality(keys), least(since, horizon), scope_digest
-    FROM row_batches WHERE id IN (SELECT batch_id FROM row_debts WHERE key = ANY (keys)) ORDER BY least(since, horizon) LIMIT 1
-    RETURNING id INTO skip;
+    INSERT INTO row_batches (
+        record_id, kind, decided_by, reason, send, built_at, is_open, rows_read, rows_taken, since, scope_digest
+    )
+    SELECT of_record, 'skip', person, words_of_person, send, clock_timestamp(), false, cardinality(keys),
+           cardinality(keys), least(since, horizon), scope_digest
+    FROM row_batches
+    WHERE id IN (SELECT batch_id FROM row_debts WHERE key = ANY (keys))
+    ORDER BY least(since, horizon) LIMIT 1
+    RETURNING id
+    INTO skip;
     -- A waiting file that has one of these rows must not leave any more.
     WITH passed AS (UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id)
     UPDATE row_batches SET was_passed = true WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM passed));
     WITH ended AS (DELETE FROM row_debts WHERE key = ANY (keys) RETURNING key, digest)
-    INSERT INTO row_entries (key, digest, batch_id, position) SELECT key, digest, skip, row_number() OVER () - 1 FROM ended;
+    INSERT INTO row_entries (key, digest, batch_id, position)
+    SELECT key, digest, skip, row_number() OVER () - 1
+    FROM ended;
     PERFORM note_write_off(skip, int4multirange(int4range(0, cardinality(keys))), person, words_of_person);
 END $$;
 COMMENT ON FUNCTION write_off IS 'Ends these debts with a skip, so that their rows go into no file.';
 REVOKE ALL ON FUNCTION write_off FROM PUBLIC;
 
-CREATE FUNCTION hold_rows_of(named uuid, holds boolean) RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION hold_rows_of(named uuid, holds boolean) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
 BEGIN
     PERFORM FROM row_records WHERE destination_id = own.destination_id ORDER BY id FOR NO KEY UPDATE;
-    UPDATE row_batches SET holds_returned = holds WHERE id = ANY (ARRAY(SELECT id FROM batches_of_delivery(own.tenant_id, owed_key(own))));
+    UPDATE row_batches
+    SET holds_returned = holds
+    WHERE id = ANY (ARRAY(SELECT id FROM batches_of_delivery(own.tenant_id, owed_key(own))));
 END $$;
-COMMENT ON FUNCTION hold_rows_of IS 'Says whether the rows of a delivery are held when they return. No build can then take them between its end and a person''s decision.';
+COMMENT ON FUNCTION hold_rows_of IS
+    'Says whether the rows of a delivery are held when they return. No build can then take them between its end and a '
+    'person''s decision.';
 REVOKE ALL ON FUNCTION hold_rows_of FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION hold_rows_of TO waybill_api;
 
-CREATE FUNCTION decide_rows_of(named uuid, decision text, only_stuck boolean, person text, words_of_person text) RETURNS integer
+CREATE FUNCTION decide_rows_of(named uuid, decision text, only_stuck boolean, person text, words_of_person text)
+RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
@@ -70,31 +95,52 @@ BEGIN
     END LOOP;
     RETURN 0;
 END $$;
-COMMENT ON FUNCTION decide_rows_of IS 'Makes the rows that a delivery owes owed, held or written_off. With only_stuck, it writes off only those that need a person.';
+COMMENT ON FUNCTION decide_rows_of IS
+    'Makes the rows that a delivery owes owed, held or written_off. With only_stuck, it writes off only those that '
+    'need a person.';
 REVOKE ALL ON FUNCTION decide_rows_of FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION decide_rows_of TO waybill_api;
 
 CREATE FUNCTION make_due(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
-    UPDATE row_batches AS origin SET since = least(origin.since, found.horizon)
-    FROM (SELECT batch_id, min((SELECT min(horizon) FROM row_batches WHERE id IN (batch_id, seen_by))) AS horizon
-          FROM (SELECT DISTINCT batch_id, seen_by FROM row_debts WHERE key = ANY (keys) AND why IN ('late', 'unsure')) AS debt GROUP BY batch_id) AS found
+    UPDATE row_batches AS origin
+    SET since = least(origin.since, found.horizon)
+    FROM (
+        SELECT batch_id, min((SELECT min(horizon) FROM row_batches WHERE id IN (batch_id, seen_by))) AS horizon
+        FROM (
+            SELECT DISTINCT batch_id, seen_by FROM row_debts WHERE key = ANY (keys) AND why IN ('late', 'unsure')
+        ) AS debt
+        GROUP BY batch_id
+    ) AS found
     WHERE origin.id = found.batch_id;
     UPDATE row_debts SET why = 'due', is_missing = false, seen_by = (SELECT max(id) FROM row_batches)
     WHERE key = ANY (keys) AND why IN ('late', 'unsure', 'held');
 END $$;
-COMMENT ON FUNCTION make_due IS 'Lets late and held rows go into the next file, whose query then reaches back as far as the balance did.';
+COMMENT ON FUNCTION make_due IS
+    'Lets late and held rows go into the next file, whose query then reaches back as far as the balance did.';
 REVOKE ALL ON FUNCTION make_due FROM PUBLIC;
 
-CREATE FUNCTION decide_balanced_rows(of_record integer, sends boolean, person text, words_of_person text) RETURNS integer
+CREATE FUNCTION decide_balanced_rows(of_record integer, sends boolean, person text, words_of_person text)
+RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     keys uuid[];
 BEGIN
     PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
-    keys := ARRAY(SELECT key FROM debts_in(of_record) AS debt
-                  WHERE needs_person AND (why = 'late' OR (NOT sends AND (is_missing OR why = 'unsure')
-                                                           AND (SELECT job_id IS NULL FROM row_batches WHERE id = debt.batch_id))) LIMIT 16384);
+    keys := ARRAY(
+        SELECT key
+        FROM debts_in(of_record) AS debt
+        WHERE needs_person
+          AND (
+              why = 'late'
+              OR (
+                  NOT sends
+                  AND (is_missing OR why = 'unsure')
+                  AND (SELECT job_id IS NULL FROM row_batches WHERE id = debt.batch_id)
+              )
+          )
+        LIMIT 16384
+    );
     IF sends THEN
         PERFORM make_due(keys);
     ELSE
@@ -102,14 +148,24 @@ BEGIN
     END IF;
     RETURN cardinality(keys);
 END $$;
-COMMENT ON FUNCTION decide_balanced_rows IS 'Sends or writes off the rows that balances have found and that no run would take.';
+COMMENT ON FUNCTION decide_balanced_rows IS
+    'Sends or writes off the rows that balances have found and that no run would take.';
 REVOKE ALL ON FUNCTION decide_balanced_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION decide_balanced_rows TO waybill_api;
 
-CREATE FUNCTION owed_among(keys uuid[], is_due boolean) RETURNS uuid[] LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT ARRAY(SELECT key FROM row_debts WHERE key = ANY (keys)
-                   AND CASE WHEN is_due THEN why NOT IN ('late', 'unsure') ELSE needs_person AND why IN ('late', 'unsure', 'held') END)
+CREATE FUNCTION owed_among(keys uuid[], is_due boolean) RETURNS uuid[]
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT ARRAY(
+        SELECT key
+        FROM row_debts
+        WHERE key = ANY (keys)
+          AND CASE
+              WHEN is_due THEN why NOT IN ('late', 'unsure')
+              ELSE needs_person AND why IN ('late', 'unsure', 'held')
+          END
+    )
 $$;
-COMMENT ON FUNCTION owed_among IS 'Those of these rows that a build may reach back for, or else those that wait for a person to send them.';
+COMMENT ON FUNCTION owed_among IS
+    'Those of these rows that a build may reach back for, or else those that wait for a person to send them.';
 REVOKE ALL ON FUNCTION owed_among FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION owed_among TO waybill_api, waybill_worker;

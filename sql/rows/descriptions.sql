@@ -12,16 +12,30 @@ BEGIN
     IF NOT isempty(batch.held) OR is_of_piece(batch) THEN
         RETURN NULL;
     END IF;
-    RETURN (SELECT (later).job_id
-            FROM (SELECT later FROM public.row_batches AS later
-                  WHERE record_id = batch.record_id AND coalesce(built_at, 'infinity') >= batch.returned_at
-                  ORDER BY coalesce(built_at, 'infinity') LIMIT 1000) AS next, public.standing_of_batch(later) AS now
-            WHERE (later).kind = 'file' AND (later).repeats IS NULL AND NOT is_of_piece(later) AND (later).scope_digest = batch.scope_digest
-              AND (later).began_at >= batch.returned_at AND (later).rows_deferred = 0
-              AND NOT now.is_open AND NOT isempty(now.held) AND int4range(0, (later).rows_read) <@ now.held
-            LIMIT 1);
+    RETURN (
+        SELECT (later).job_id
+        FROM (
+            SELECT later
+            FROM public.row_batches AS later
+            WHERE record_id = batch.record_id AND coalesce(built_at, 'infinity') >= batch.returned_at
+            ORDER BY coalesce(built_at, 'infinity') LIMIT 1000
+        ) AS next,
+             public.standing_of_batch(later) AS now
+        WHERE (later).kind = 'file'
+          AND (later).repeats IS NULL
+          AND NOT is_of_piece(later)
+          AND (later).scope_digest = batch.scope_digest
+          AND (later).began_at >= batch.returned_at
+          AND (later).rows_deferred = 0
+          AND NOT now.is_open
+          AND NOT isempty(now.held)
+          AND int4range(0, (later).rows_read) <@ now.held
+        LIMIT 1
+    );
 END $$;
-COMMENT ON FUNCTION successor_of_batch IS 'A job that asked the same query with the same scope after this batch had returned its rows, and delivered all that were due.';
+COMMENT ON FUNCTION successor_of_batch IS
+    'A job that asked the same query with the same scope after this batch had returned its rows, and delivered all '
+    'that were due.';
 REVOKE ALL ON FUNCTION successor_of_batch FROM PUBLIC;
 
 CREATE FUNCTION describe_rows_of(named uuid) RETURNS jsonb
@@ -40,37 +54,79 @@ BEGIN
         'fate', fate,
         'owed', owed_rows_of(own),
         'is_before_loss', was_lost_since(own.created_at),
-        'has_purged_rows', EXISTS (SELECT FROM row_records WHERE destination_id = own.destination_id AND retired_at IS NULL AND purged_until IS NOT NULL),
+        'has_purged_rows', EXISTS (
+            SELECT FROM row_records
+            WHERE destination_id = own.destination_id AND retired_at IS NULL AND purged_until IS NOT NULL
+        ),
         'sums', sums_of(senders),
         'queries', ARRAY(
             SELECT jsonb_build_object(
-                'query', known.query, 'send', batch.send, 'taken', rows_taken, 'deferred', rows_deferred,
-                'withheld', CASE WHEN own.piece_of IS NULL THEN rows_read - rows_taken - rows_deferred - rows_left ELSE 0 END, 'left_owed', rows_left,
-                'withholds_taken', known.retired_at IS NULL AND (
-                    SELECT true FROM row_entries WHERE batch_id = batch.id AND position <@ carried.positions AND is_current LIMIT 1) IS NOT NULL,
-                'gone', CASE fate WHEN 'pending' THEN rows_gone ELSE 0 END, 'delivered_until', since, 'is_complete', built_at IS NOT NULL,
-                'followed_by', (SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key) FROM export_jobs
-                                WHERE id = (SELECT successor_of_batch(batch) WHERE fate = 'returned' AND NOT EXISTS (SELECT FROM rows_owed_by(batch)))))
-            FROM rows_carried_by(own) AS carried JOIN row_batches AS batch ON batch.id = carried.batch_id
-            JOIN row_records AS known ON known.id = batch.record_id ORDER BY known.query),
-        'depends_on_period', EXISTS (SELECT FROM destination_versions
-                                     WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL AND 'period_start' = ANY (parameters)))
-        || (SELECT jsonb_build_object('arrived_twice', coalesce(sum(count), 0),
-                                      'also_in', coalesce(jsonb_agg(to_jsonb(shared) - 'place' ORDER BY place) FILTER (WHERE place <= 20), '[]'))
-            FROM (SELECT query, file, other_job, other_delivery_key, other_file, count(*),
-                         jsonb_agg(jsonb_build_object('row', own_row, 'other_row', other_row) ORDER BY own_row) FILTER (WHERE rank <= 100) AS rows,
-                         row_number() OVER (ORDER BY file, other_job, query) AS place
-                  FROM (SELECT twice.*, row_number() OVER (PARTITION BY query, file, other_job ORDER BY own_row) AS rank
-                        FROM generate_subscripts(senders, 1) AS at, rows_that_arrived_twice(senders[at]) AS twice) AS ranked
-                  GROUP BY query, file, other_job, other_delivery_key, other_file) AS shared);
+                'query', known.query,
+                'send', batch.send,
+                'taken', rows_taken,
+                'deferred', rows_deferred,
+                'withheld', CASE
+                    WHEN own.piece_of IS NULL THEN rows_read - rows_taken - rows_deferred - rows_left
+                    ELSE 0
+                END,
+                'left_owed', rows_left,
+                'withholds_taken', known.retired_at IS NULL
+                    AND (
+                        SELECT true
+                        FROM row_entries
+                        WHERE batch_id = batch.id AND position <@ carried.positions AND is_current
+                        LIMIT 1
+                    ) IS NOT NULL,
+                'gone', CASE fate WHEN 'pending' THEN rows_gone ELSE 0 END,
+                'delivered_until', since,
+                'is_complete', built_at IS NOT NULL,
+                'followed_by', (
+                    SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key)
+                    FROM export_jobs
+                    WHERE id = (
+                        SELECT successor_of_batch(batch)
+                        WHERE fate = 'returned' AND NOT EXISTS (SELECT FROM rows_owed_by(batch))
+                    )
+                )
+            )
+            FROM rows_carried_by(own) AS carried
+            JOIN row_batches AS batch ON batch.id = carried.batch_id
+            JOIN row_records AS known ON known.id = batch.record_id
+            ORDER BY known.query
+        ),
+        'depends_on_period', EXISTS (
+            SELECT FROM destination_versions
+            WHERE destination_id = own.destination_id
+              AND in_force_since IS NOT NULL
+              AND 'period_start' = ANY (parameters)
+        )
+    ) || (
+        SELECT jsonb_build_object(
+            'arrived_twice', coalesce(sum(count), 0),
+            'also_in', coalesce(jsonb_agg(to_jsonb(shared) - 'place' ORDER BY place) FILTER (WHERE place <= 20), '[]')
+        )
+        FROM (
+            SELECT query, file, other_job, other_delivery_key, other_file, count(*),
+                   jsonb_agg(jsonb_build_object('row', own_row, 'other_row', other_row) ORDER BY own_row)
+                       FILTER (WHERE rank <= 100) AS rows,
+                   row_number() OVER (ORDER BY file, other_job, query) AS place
+            FROM (
+                SELECT twice.*, row_number() OVER (PARTITION BY query, file, other_job ORDER BY own_row) AS rank
+                FROM generate_subscripts(senders, 1) AS at, rows_that_arrived_twice(senders[at]) AS twice
+            ) AS ranked
+            GROUP BY query, file, other_job, other_delivery_key, other_file
+        ) AS shared
+    );
 END $$;
-COMMENT ON FUNCTION describe_rows_of IS 'What the record says about the rows of a job: how many it took, what has become of them, and which arrived twice.';
+COMMENT ON FUNCTION describe_rows_of IS
+    'What the record says about the rows of a job: how many it took, what has become of them, and which arrived twice.';
 REVOKE ALL ON FUNCTION describe_rows_of FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION describe_rows_of TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
-    waybill_worker;
+GRANT EXECUTE ON FUNCTION describe_rows_of TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
-CREATE FUNCTION rows_that_arrived_twice(sender export_jobs)
-RETURNS TABLE (query text, file text, own_row bigint, other_job uuid, other_delivery_key text, other_file text, other_row bigint)
+CREATE FUNCTION rows_that_arrived_twice(sender export_jobs) RETURNS TABLE (
+    query text, file text, own_row bigint, other_job uuid, other_delivery_key text, other_file text, other_row bigint
+)
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     carried record;
@@ -79,41 +135,62 @@ BEGIN
     FOR carried IN
         SELECT batch.id, batch.send, own.positions, known.query
         FROM public.rows_carried_by(sender) AS own
-        JOIN public.row_batches AS batch ON batch.id = own.batch_id JOIN public.row_records AS known ON known.id = batch.record_id
-        WHERE sender.status = 'Completed' AND batch.send <> 'all'
+        JOIN public.row_batches AS batch ON batch.id = own.batch_id
+        JOIN public.row_records AS known ON known.id = batch.record_id
+        WHERE sender.status = 'Completed'
+          AND batch.send <> 'all'
           AND EXISTS (SELECT FROM public.row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at)
     LOOP
         RETURN QUERY
         WITH own AS MATERIALIZED (
             SELECT *, row_number() OVER (ORDER BY position) AS number
-            FROM public.row_entries WHERE batch_id = carried.id AND position <@ carried.positions),
+            FROM public.row_entries
+            WHERE batch_id = carried.id AND position <@ carried.positions
+        ),
         pair AS MATERIALIZED (
             SELECT own.number, other.batch_id, other.position, own.digest = other.digest AS is_same
-            FROM own, LATERAL (SELECT * FROM public.row_entries WHERE key = own.key AND NOT is_current
-                               UNION ALL
-                               SELECT * FROM public.row_entries WHERE key = own.key AND is_current AND NOT own.is_current) AS other
-            WHERE other.batch_id <> carried.id AND own.released_by IS NULL AND other.released_by IS NULL),
+            FROM own,
+                 LATERAL (
+                     SELECT *
+                     FROM public.row_entries
+                     WHERE key = own.key AND NOT is_current
+                     UNION ALL
+                     SELECT *
+                     FROM public.row_entries
+                     WHERE key = own.key AND is_current AND NOT own.is_current
+                 ) AS other
+            WHERE other.batch_id <> carried.id AND own.released_by IS NULL AND other.released_by IS NULL
+        ),
         -- A resend has the same rows as the file that it repeats.
         arrived AS MATERIALIZED (
-            SELECT DISTINCT ON (batch.id, carrier.positions)
-                   batch.id AS batch_id, batch.send, carrier.positions, (carrier.job).id AS job_id,
-                   public.owed_key(carrier.job) AS delivery_key, (carrier.job).expected_file_name
+            SELECT DISTINCT ON (batch.id, carrier.positions) batch.id AS batch_id, batch.send, carrier.positions,
+                   (carrier.job).id AS job_id, public.owed_key(carrier.job) AS delivery_key,
+                   (carrier.job).expected_file_name
             FROM public.row_batches AS batch, public.carriers_of(batch) AS carrier
-            WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM pair)) AND batch.send <> 'all'
-              AND (carrier.job).status = 'Completed' AND public.owed_key(carrier.job) <> public.owed_key(sender)
-            ORDER BY batch.id, carrier.positions, (carrier.job).created_at)
+            WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM pair))
+              AND batch.send <> 'all'
+              AND (carrier.job).status = 'Completed'
+              AND public.owed_key(carrier.job) <> public.owed_key(sender)
+            ORDER BY batch.id, carrier.positions, (carrier.job).created_at
+        )
         SELECT carried.query, sender.expected_file_name, max(place.own_number), arrived.job_id, arrived.delivery_key,
                arrived.expected_file_name, max(place.other_number)
-        FROM arrived, LATERAL (
-            -- Grouping joins the two lists in one pass, whatever the planner knows of their sizes.
-            SELECT position, NULL::bigint AS own_number, row_number() OVER (ORDER BY position) AS other_number
-            FROM public.row_entries WHERE batch_id = arrived.batch_id AND position <@ arrived.positions
-            UNION ALL
-            SELECT position, number, NULL FROM pair
-            WHERE batch_id = arrived.batch_id AND (is_same OR (carried.send = 'once' AND arrived.send = 'once'))) AS place
+        FROM arrived,
+             LATERAL (
+                 -- Grouping joins the two lists in one pass, whatever the planner knows of their sizes.
+                 SELECT position, NULL::bigint AS own_number, row_number() OVER (ORDER BY position) AS other_number
+                 FROM public.row_entries
+                 WHERE batch_id = arrived.batch_id AND position <@ arrived.positions
+                 UNION ALL
+                 SELECT position, number, NULL
+                 FROM pair
+                 WHERE batch_id = arrived.batch_id AND (is_same OR (carried.send = 'once' AND arrived.send = 'once'))
+             ) AS place
         GROUP BY arrived.job_id, arrived.delivery_key, arrived.expected_file_name, place.position
         HAVING count(*) = 2;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION rows_that_arrived_twice IS 'The rows of a delivered file that a delivered file of another delivery has too, with their numbers in both files, from 1.';
+COMMENT ON FUNCTION rows_that_arrived_twice IS
+    'The rows of a delivered file that a delivered file of another delivery has too, with their numbers in both '
+    'files, from 1.';
 REVOKE ALL ON FUNCTION rows_that_arrived_twice FROM PUBLIC;

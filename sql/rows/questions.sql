@@ -1,85 +1,142 @@
--- A record rests on one receiver, one source and one spelling of keys. When one of them changes, a person says what that means.
-
-CREATE FUNCTION receiver_in_force(destination uuid) RETURNS text LANGUAGE sql STABLE
-    RETURN (SELECT receiver FROM destination_versions WHERE destination_id = destination AND in_force_since IS NOT NULL);
-COMMENT ON FUNCTION receiver_in_force IS 'The account and folder to which a destination delivers now.';
-REVOKE ALL ON FUNCTION receiver_in_force FROM PUBLIC;
+-- A record rests on one receiver, one source and one spelling of keys.
+-- When one of them changes, a person says what that means.
 
 CREATE FUNCTION has_sent_rows(of_record integer) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN EXISTS (SELECT FROM row_batches AS batch WHERE record_id = of_record AND rows_taken > 0 AND NOT isempty(held) AND (
-        kind = 'skip' OR EXISTS (SELECT FROM carriers_of(batch) WHERE (job).status IN ('Running', 'Delivering') OR fate_of_rows(job) IN ('arrived', 'in_doubt'))));
+    RETURN EXISTS (
+        SELECT FROM row_batches AS batch
+        WHERE record_id = of_record
+          AND rows_taken > 0
+          AND NOT isempty(held)
+          AND (
+              kind = 'skip'
+              OR EXISTS (
+                  SELECT FROM carriers_of(batch)
+                  WHERE (job).status IN ('Running', 'Delivering') OR fate_of_rows(job) IN ('arrived', 'in_doubt')
+              )
+          )
+    );
 END $$;
-COMMENT ON FUNCTION has_sent_rows IS 'False while a record has no row that has left or is leaving, so that no change can make it wrong.';
+COMMENT ON FUNCTION has_sent_rows IS
+    'False while a record has no row that has left or is leaving, so that no change can make it wrong.';
 REVOKE ALL ON FUNCTION has_sent_rows FROM PUBLIC;
 
 CREATE FUNCTION former_record(known row_records, source text) RETURNS integer LANGUAGE sql STABLE
     RETURN (SELECT max(id) FROM row_records
             WHERE destination_id = (known).destination_id AND former_query = (known).query AND row_key = (known).row_key
               AND receiver = receiver_in_force(destination_id) AND (source IS NULL OR source = ANY (sources)));
-COMMENT ON FUNCTION former_record IS 'The record that a query had when it last delivered to the present receiver, from this source if one is named.';
+COMMENT ON FUNCTION former_record IS
+    'The record that a query had when it last delivered to the present receiver, from this source if one is named.';
 REVOKE ALL ON FUNCTION former_record FROM PUBLIC;
 
 CREATE FUNCTION record_returned_to(known row_records) RETURNS integer LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN CASE wait_of_record(known) WHEN 'other_receiver' THEN former_record(known, NULL) WHEN 'other_source' THEN former_record(known, known.question_about) END;
+    RETURN CASE wait_of_record(known)
+        WHEN 'other_receiver' THEN former_record(known, NULL)
+        WHEN 'other_source' THEN former_record(known, known.question_about)
+    END;
 END $$;
-COMMENT ON FUNCTION record_returned_to IS 'The former record that goes on after either answer, because the change is a return to its receiver or source.';
+COMMENT ON FUNCTION record_returned_to IS
+    'The former record that goes on after either answer, because the change is a return to its receiver or source.';
 REVOKE ALL ON FUNCTION record_returned_to FROM PUBLIC;
 
-CREATE FUNCTION follow_receiver(own destination_versions, former destination_versions) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION follow_receiver(own destination_versions, former destination_versions) RETURNS void
+LANGUAGE plpgsql AS $$
 DECLARE
     earlier uuid;
 BEGIN
-    UPDATE row_records AS known SET receiver = own.receiver
-    WHERE destination_id = own.destination_id AND retired_at IS NULL
-      AND (receiver IS NULL OR (receiver <> own.receiver AND NOT has_sent_rows(id) AND former_record(known, NULL) IS NULL));
-    -- A record from an earlier release learns its source from the next build, unless the query's address is edited before that.
+    UPDATE row_records AS known
+    SET receiver = own.receiver
+    WHERE destination_id = own.destination_id
+      AND retired_at IS NULL
+      AND (
+          receiver IS NULL
+          OR (receiver <> own.receiver AND NOT has_sent_rows(id) AND former_record(known, NULL) IS NULL)
+      );
+    -- A record from an earlier release learns its source from the next build, unless the query's address is edited
+    -- before that.
     UPDATE row_records SET sources = '{the database at its former address}'
     WHERE destination_id = own.destination_id AND sources = '{}' AND former.digest IS NOT NULL AND EXISTS (
         SELECT FROM unnest('{url,url_file,url_env}'::text[]) AS name, format('queries.%s.%s', query, name) AS key
         WHERE own.description -> key IS DISTINCT FROM former.description -> key);
     -- A query with a new name and new SQL may return other rows under the same keys. The next build asks.
-    UPDATE row_records SET sources = '{its rows under another name and with other SQL}'
-    WHERE destination_id = own.destination_id AND retired_at IS NULL AND NOT former.description ? format('queries.%s.sql', query)
-      AND (SELECT bool_and(value <> own.description -> format('queries.%s.sql', query)) FROM jsonb_each(former.description)
-           WHERE key LIKE 'queries.%.sql' AND NOT own.description ? key);
+    UPDATE row_records
+    SET sources = '{its rows under another name and with other SQL}'
+    WHERE destination_id = own.destination_id
+      AND retired_at IS NULL
+      AND NOT former.description ? format('queries.%s.sql', query)
+      AND (
+          SELECT bool_and(value <> own.description -> format('queries.%s.sql', query))
+          FROM jsonb_each(former.description)
+          WHERE key LIKE 'queries.%.sql' AND NOT own.description ? key
+      );
     -- The edit may have undone what a build had noticed. Otherwise the next build asks again.
-    UPDATE row_records SET question = NULL WHERE destination_id = own.destination_id AND question <> 'takeover' AND own.digest <> former.digest;
+    UPDATE row_records
+    SET question = NULL
+    WHERE destination_id = own.destination_id AND question <> 'takeover' AND own.digest <> former.digest;
     IF own.receiver <> former.receiver THEN
-        UPDATE kept_files SET approved_by = NULL, approved_at = NULL, approved_by_second_person = false, token_issued_by = NULL
+        UPDATE kept_files
+        SET approved_by = NULL, approved_at = NULL, approved_by_second_person = false, token_issued_by = NULL
         WHERE approved_by IS NOT NULL
-          AND job_id IN (SELECT id FROM export_jobs WHERE destination_id = own.destination_id AND status IN ('Queued', 'Running', 'Failed'));
+          AND job_id IN (
+              SELECT id
+              FROM export_jobs
+              WHERE destination_id = own.destination_id AND status IN ('Queued', 'Running', 'Failed')
+          );
     END IF;
     IF former.digest IS NULL OR own.receiver <> former.receiver THEN
-        SELECT other.id INTO earlier
-        FROM destinations AS new JOIN destinations AS other ON other.tenant_id = new.tenant_id AND other.id <> new.id
+        SELECT other.id
+        INTO earlier
+        FROM destinations AS new
+        JOIN destinations AS other ON other.tenant_id = new.tenant_id AND other.id <> new.id
         JOIN destination_versions AS its ON its.destination_id = other.id AND its.in_force_since IS NOT NULL
-        WHERE new.id = own.destination_id AND new.rules ? 'rows' AND (other.name = new.name OR its.receiver = own.receiver)
+        WHERE new.id = own.destination_id
+          AND new.rules ? 'rows'
+          AND (other.name = new.name OR its.receiver = own.receiver)
           -- Two destinations may well send different rows to one folder.
-          AND (NOT other.enabled OR its.query_digest = own.query_digest
-               OR NOT EXISTS (SELECT FROM served_versions AS served WHERE destination_id = other.id AND is_still_served(served)))
-          AND EXISTS (SELECT FROM row_records WHERE destination_id = other.id AND retired_at IS NULL AND send <> 'all' AND has_sent_rows(id))
-        ORDER BY other.name = new.name DESC, its.query_digest = own.query_digest DESC, other.enabled, other.updated_at DESC LIMIT 1;
-        UPDATE row_records SET question = 'takeover', question_about = earlier
-        WHERE destination_id = own.destination_id AND retired_at IS NULL AND earlier IS NOT NULL AND NOT has_sent_rows(id);
+          AND (
+              NOT other.enabled
+              OR its.query_digest = own.query_digest
+              OR NOT EXISTS (
+                  SELECT FROM served_versions AS served WHERE destination_id = other.id AND is_still_served(served)
+              )
+          )
+          AND EXISTS (
+              SELECT FROM row_records
+              WHERE destination_id = other.id AND retired_at IS NULL AND send <> 'all' AND has_sent_rows(id)
+          )
+        ORDER BY other.name = new.name DESC, its.query_digest = own.query_digest DESC, other.enabled,
+                 other.updated_at DESC LIMIT 1;
+        UPDATE row_records
+        SET question = 'takeover', question_about = earlier
+        WHERE destination_id = own.destination_id
+          AND retired_at IS NULL
+          AND earlier IS NOT NULL
+          AND NOT has_sent_rows(id);
     END IF;
 END $$;
-COMMENT ON FUNCTION follow_receiver IS 'Gives new records the receiver in force, withdraws approvals for another one, and notices a destination that takes the place of another.';
+COMMENT ON FUNCTION follow_receiver IS
+    'Gives new records the receiver in force, withdraws approvals for another one, and notices a destination that '
+    'takes the place of another.';
 REVOKE ALL ON FUNCTION follow_receiver FROM PUBLIC;
 
 CREATE FUNCTION question_about_source(known row_records, source text, spelling text) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    RETURN CASE WHEN known.sources = '{}' OR known.send = 'all' THEN NULL
-                WHEN source = ANY (known.sources) THEN CASE WHEN known.key_type <> spelling AND has_sent_rows(known.id) THEN 'other_key_type' END
-                WHEN has_sent_rows(known.id) OR former_record(known, source) IS NOT NULL THEN 'other_source' END;
+    RETURN CASE
+        WHEN known.sources = '{}' OR known.send = 'all' THEN NULL
+        WHEN source = ANY (known.sources)
+            THEN CASE WHEN known.key_type <> spelling AND has_sent_rows(known.id) THEN 'other_key_type' END
+        WHEN has_sent_rows(known.id) OR former_record(known, source) IS NOT NULL THEN 'other_source'
+    END;
 END $$;
-COMMENT ON FUNCTION question_about_source IS 'What a person must answer before a record takes rows from this source, with keys of this spelling.';
+COMMENT ON FUNCTION question_about_source IS
+    'What a person must answer before a record takes rows from this source, with keys of this spelling.';
 REVOKE ALL ON FUNCTION question_about_source FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION question_about_source TO waybill_worker;
 
-CREATE FUNCTION open_rows(named bigint, source text, spelling text, complete_until timestamptz, is_behind boolean) RETURNS text
+CREATE FUNCTION open_rows(named bigint, source text, spelling text, complete_until timestamptz, is_behind boolean)
+RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
@@ -92,20 +149,32 @@ BEGIN
         IF asked IS NULL THEN
             UPDATE row_records SET sources = ARRAY[source], key_type = spelling WHERE id = known.id;
         ELSE
-            UPDATE row_records SET question = asked, question_about = CASE WHEN source = ANY (sources) THEN spelling ELSE source END
+            UPDATE row_records
+            SET question = asked, question_about = CASE WHEN source = ANY (sources) THEN spelling ELSE source END
             WHERE id = known.id;
             RETURN 'Waits';
         END IF;
     END IF;
-    IF is_behind AND own.send = 'changes' AND complete_until < (
-           SELECT coalesce(source_time, began_at) FROM row_batches WHERE record_id = known.id AND rows_taken > 0 AND kind = 'file' ORDER BY id DESC LIMIT 1) THEN
+    IF is_behind
+       AND own.send = 'changes'
+       AND complete_until < (
+           SELECT coalesce(source_time, began_at)
+           FROM row_batches
+           WHERE record_id = known.id AND rows_taken > 0 AND kind = 'file'
+           ORDER BY id DESC LIMIT 1
+       )
+    THEN
         RETURN 'Behind';
     END IF;
-    UPDATE row_batches SET source_time = complete_until, covers_until = CASE WHEN covers_until > complete_until THEN complete_until ELSE covers_until END
+    UPDATE row_batches
+    SET source_time = complete_until,
+        covers_until = CASE WHEN covers_until > complete_until THEN complete_until ELSE covers_until END
     WHERE id = named;
     RETURN 'Open';
 END $$;
-COMMENT ON FUNCTION open_rows IS 'Checks where the rows of a batch come from, before it is offered any. Behind: the source may have older versions than an earlier file.';
+COMMENT ON FUNCTION open_rows IS
+    'Checks where the rows of a batch come from, before it is offered any. Behind: the source may have older versions '
+    'than an earlier file.';
 REVOKE ALL ON FUNCTION open_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION open_rows TO waybill_worker;
 
@@ -116,33 +185,52 @@ DECLARE
     may_have_sent boolean := known.restored_after IS NOT NULL
         AND NOT EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND id > known.restored_after AND is_whole);
 BEGIN
-    UPDATE row_records SET retired_at = clock_timestamp(), former_query = query, query = format('%s (former record %s)', query, id), question = NULL
+    UPDATE row_records
+    SET retired_at = clock_timestamp(), former_query = query, query = format('%s (former record %s)', query, id),
+        question = NULL
     WHERE id = known.id;
-    UPDATE row_records SET retired_at = NULL, query = former_query, former_query = NULL, send = known.send WHERE id = former;
-    INSERT INTO row_records (destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline, receiver, sources)
-    SELECT known.destination_id, known.query, known.row_key, known.send,
-           why = 'other_key_type' OR may_have_sent, known.known_system, known.known_timeline, receiver_in_force(known.destination_id),
+    UPDATE row_records
+    SET retired_at = NULL, query = former_query, former_query = NULL, send = known.send
+    WHERE id = former;
+    INSERT INTO row_records (
+        destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline, receiver, sources
+    )
+    SELECT known.destination_id, known.query, known.row_key, known.send, why = 'other_key_type' OR may_have_sent,
+           known.known_system, known.known_timeline, receiver_in_force(known.destination_id),
            CASE why WHEN 'other_source' THEN ARRAY[known.question_about] ELSE '{}' END
     WHERE NOT FOUND;
 END $$;
-COMMENT ON FUNCTION begin_record_anew IS 'Sets a record aside because it is about another receiver, other rows or other keys. Its rows can still be found.';
+COMMENT ON FUNCTION begin_record_anew IS
+    'Sets a record aside because it is about another receiver, other rows or other keys. Its rows can still be found.';
 REVOKE ALL ON FUNCTION begin_record_anew FROM PUBLIC;
 
 CREATE FUNCTION take_over_record(known row_records) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    earlier row_records := (SELECT one FROM row_records AS one
-                            WHERE destination_id = known.question_about::uuid AND query = known.query AND row_key = known.row_key AND retired_at IS NULL);
+    earlier row_records := (
+        SELECT one
+        FROM row_records AS one
+        WHERE destination_id = known.question_about::uuid
+          AND query = known.query
+          AND row_key = known.row_key
+          AND retired_at IS NULL
+    );
 BEGIN
     UPDATE row_records SET question = NULL, lacks_earlier_files = true WHERE id = known.id;
     IF earlier.id IS NOT NULL THEN
         -- The two change places, so the earlier destination waits for a person if it is ever used again.
         UPDATE row_records SET query = '' WHERE id = known.id;
-        UPDATE row_records SET destination_id = known.destination_id, send = known.send, receiver = known.receiver WHERE id = earlier.id;
-        UPDATE row_records SET destination_id = earlier.destination_id, send = earlier.send, receiver = earlier.receiver, query = earlier.query
+        UPDATE row_records
+        SET destination_id = known.destination_id, send = known.send, receiver = known.receiver
+        WHERE id = earlier.id;
+        UPDATE row_records
+        SET destination_id = earlier.destination_id, send = earlier.send, receiver = earlier.receiver,
+            query = earlier.query
         WHERE id = known.id;
     END IF;
 END $$;
-COMMENT ON FUNCTION take_over_record IS 'Gives a new destination the record of the one whose place it takes. If their keys differ, a person must skip the rows that have left.';
+COMMENT ON FUNCTION take_over_record IS
+    'Gives a new destination the record of the one whose place it takes. If their keys differ, a person must skip the '
+    'rows that have left.';
 REVOKE ALL ON FUNCTION take_over_record FROM PUBLIC;
 
 CREATE FUNCTION answer_question(destination uuid, asked text, is_yes boolean, person text, why text) RETURNS boolean
@@ -154,71 +242,129 @@ BEGIN
     IF installation_is_held() OR why_rows_wait(destination) IS DISTINCT FROM asked THEN
         RETURN false;
     END IF;
-    FOR known IN SELECT * FROM row_records AS one WHERE destination_id = destination AND retired_at IS NULL AND wait_of_record(one) = asked LOOP
+    FOR known IN
+        SELECT *
+        FROM row_records AS one
+        WHERE destination_id = destination AND retired_at IS NULL AND wait_of_record(one) = asked
+    LOOP
         UPDATE row_records SET question = NULL WHERE id = known.id AND question = asked;
         IF asked = 'takeover' THEN
             PERFORM take_over_record(known) WHERE is_yes;
         ELSIF asked = 'purged' AND is_yes THEN
-            INSERT INTO row_batches (record_id, kind, decided_by, reason, send, built_at, is_open, scope_digest, covers_until)
-            SELECT known.id, 'skip', person, why, known.send, clock_timestamp(), false, decode(known.question_about, 'hex'),
+            INSERT INTO row_batches (
+                record_id, kind, decided_by, reason, send, built_at, is_open, scope_digest, covers_until
+            )
+            SELECT known.id, 'skip', person, why, known.send, clock_timestamp(), false,
+                   decode(known.question_about, 'hex'),
                    greatest(max(delivered_until(known.id, scope_digest)), known.purged_until)
-            FROM (SELECT DISTINCT scope_digest FROM row_batches WHERE record_id = known.id AND covers_until IS NOT NULL) AS earlier;
+            FROM (
+                SELECT DISTINCT scope_digest FROM row_batches WHERE record_id = known.id AND covers_until IS NOT NULL
+            ) AS earlier;
         ELSIF asked = 'purged' THEN
-            UPDATE row_records SET scopes_past_purge = scopes_past_purge || decode(question_about, 'hex') WHERE id = known.id;
+            UPDATE row_records
+            SET scopes_past_purge = scopes_past_purge || decode(question_about, 'hex')
+            WHERE id = known.id;
         ELSIF is_yes AND record_returned_to(known) IS NULL THEN
-            UPDATE row_records SET receiver = receiver_in_force(destination),
-                                   sources = CASE asked WHEN 'other_source' THEN sources || question_about ELSE sources END,
-                                   key_type = CASE asked WHEN 'other_key_type' THEN question_about ELSE key_type END
+            UPDATE row_records
+            SET receiver = receiver_in_force(destination),
+                sources = CASE asked WHEN 'other_source' THEN sources || question_about ELSE sources END,
+                key_type = CASE asked WHEN 'other_key_type' THEN question_about ELSE key_type END
             WHERE id = known.id;
         ELSE
             PERFORM begin_record_anew(known, asked);
         END IF;
     END LOOP;
-    PERFORM wake_job(id) FROM (SELECT id FROM export_jobs WHERE destination_id = destination AND status = 'Queued' ORDER BY created_at LIMIT 1000) AS waiting;
+    PERFORM wake_job(id)
+    FROM (
+        SELECT id
+        FROM export_jobs
+        WHERE destination_id = destination AND status = 'Queued'
+        ORDER BY created_at LIMIT 1000
+    ) AS waiting;
     RETURN true;
 END $$;
-COMMENT ON FUNCTION answer_question IS 'Records a person''s answer. Yes always means that what has left before still counts. False if that question is not the open one.';
+COMMENT ON FUNCTION answer_question IS
+    'Records a person''s answer. Yes always means that what has left before still counts. False if that question is '
+    'not the open one.';
 REVOKE ALL ON FUNCTION answer_question FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION answer_question TO waybill_api;
 
-CREATE FUNCTION what_has_changed(destination uuid) RETURNS text LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION what_has_changed(destination uuid) RETURNS text
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT CASE wait_of_record(known)
-        WHEN 'other_receiver' THEN format('The address was %s, and is now %s.', receiver, receiver_in_force(destination))
-        WHEN 'other_source' THEN format('The query %s read %s, and now reads %s.', query, sources[cardinality(sources)], question_about)
-        WHEN 'other_key_type' THEN format('The key of the query %s was %s, and is now %s.', query, key_type, question_about)
-        WHEN 'earlier_files' THEN 'Rows that were skipped or written off under a former key must be skipped again. Their number is '
-                                  || nullif(forgotten_write_offs(destination), 0) || '.'
-        WHEN 'takeover' THEN (SELECT format('The other destination is %s.', name) FROM destinations WHERE id::text = question_about) END
-        || CASE WHEN record_returned_to(known) IS NOT NULL THEN ' That was in use before, so its own record goes on after either answer.' ELSE '' END
-    FROM row_records AS known WHERE destination_id = destination AND retired_at IS NULL AND wait_of_record(known) = why_rows_wait(destination) LIMIT 1
+        WHEN 'other_receiver'
+            THEN format('The address was %s, and is now %s.', receiver, receiver_in_force(destination))
+        WHEN 'other_source'
+            THEN format('The query %s read %s, and now reads %s.', query, sources[cardinality(sources)], question_about)
+        WHEN 'other_key_type'
+            THEN format('The key of the query %s was %s, and is now %s.', query, key_type, question_about)
+        WHEN 'earlier_files'
+            THEN 'Rows that were skipped or written off under a former key must be skipped again. Their number is '
+                || nullif(forgotten_write_offs(destination), 0) || '.'
+        WHEN 'takeover'
+            THEN (SELECT format('The other destination is %s.', name) FROM destinations WHERE id::text = question_about)
+    END || CASE
+        WHEN record_returned_to(known) IS NOT NULL
+            THEN ' That was in use before, so its own record goes on after either answer.'
+        ELSE ''
+    END
+    FROM row_records AS known
+    WHERE destination_id = destination AND retired_at IS NULL AND wait_of_record(known) = why_rows_wait(destination)
+    LIMIT 1
 $$;
 COMMENT ON FUNCTION what_has_changed IS 'The facts behind the open question of a destination, in a sentence.';
 REVOKE ALL ON FUNCTION what_has_changed FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION what_has_changed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
-    waybill_worker;
+GRANT EXECUTE ON FUNCTION what_has_changed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE FUNCTION same_question(destination uuid) RETURNS TABLE (other uuid, ledger integer, question text, about text)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT its.destination_id, its.id, own.question, own.question_about
-    FROM row_records AS own, LATERAL (
-        SELECT one.* FROM readers_of_source(destination, own.query) AS reader JOIN row_records AS one ON (destination_id, one.query) = (reader.destination, reader.query)
-        UNION SELECT * FROM row_records WHERE question = 'other_source' AND question_about = own.question_about) AS its
-    WHERE own.destination_id = destination AND own.retired_at IS NULL AND its.retired_at IS NULL AND its.destination_id <> own.destination_id
-      AND own.question = why_rows_wait(own.destination_id) AND former_record(own, own.question_about) IS NULL AND former_record(its, own.question_about) IS NULL
-      AND CASE own.question WHEN 'other_source' THEN its.sources && own.sources AND own.question_about <> ALL (its.sources) AND own.sources[1] LIKE 'the database %'
-                            WHEN 'other_key_type' THEN (its.row_key, its.key_type) = (own.row_key, own.key_type)
-                                                       AND (its.question, its.question_about) = (own.question, own.question_about) END
-      AND its.send <> 'all' AND coalesce(why_rows_wait(its.destination_id) = own.question, true)
-      AND NOT EXISTS (SELECT FROM row_records WHERE destination_id = its.destination_id AND question IS NOT NULL AND question_about <> own.question_about)
+    FROM row_records AS own,
+         LATERAL (
+             SELECT one.*
+             FROM readers_of_source(destination, own.query) AS reader
+             JOIN row_records AS one ON (destination_id, one.query) = (reader.destination, reader.query)
+             UNION
+             SELECT *
+             FROM row_records
+             WHERE question = 'other_source' AND question_about = own.question_about
+         ) AS its
+    WHERE own.destination_id = destination
+      AND own.retired_at IS NULL
+      AND its.retired_at IS NULL
+      AND its.destination_id <> own.destination_id
+      AND own.question = why_rows_wait(own.destination_id)
+      AND former_record(own, own.question_about) IS NULL
+      AND former_record(its, own.question_about) IS NULL
+      AND CASE own.question
+          WHEN 'other_source'
+              THEN its.sources && own.sources
+                  AND own.question_about <> ALL (its.sources)
+                  AND own.sources[1] LIKE 'the database %'
+          WHEN 'other_key_type'
+              THEN (its.row_key, its.key_type) = (own.row_key, own.key_type)
+                  AND (its.question, its.question_about) = (own.question, own.question_about)
+      END
+      AND its.send <> 'all'
+      AND coalesce(why_rows_wait(its.destination_id) = own.question, true)
+      AND NOT EXISTS (
+          SELECT FROM row_records
+          WHERE destination_id = its.destination_id AND question IS NOT NULL AND question_about <> own.question_about
+      )
 $$;
-COMMENT ON FUNCTION same_question IS 'The ledgers of other destinations that ask this one''s question about the same source, or will with their next build.';
+COMMENT ON FUNCTION same_question IS
+    'The ledgers of other destinations that ask this one''s question about the same source, or will with their next '
+    'build.';
 REVOKE ALL ON FUNCTION same_question FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION same_question TO waybill_api;
 
-CREATE FUNCTION share_question(destination uuid, with_other uuid) RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION share_question(destination uuid, with_other uuid) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     UPDATE row_records SET question = same.question, question_about = about FROM same_question(destination) AS same
     WHERE id = ledger AND destination_id = with_other
 $$;
-COMMENT ON FUNCTION share_question IS 'Lets one of those destinations ask the question now, so that it can be answered.';
+COMMENT ON FUNCTION share_question IS
+    'Lets one of those destinations ask the question now, so that it can be answered.';
 REVOKE ALL ON FUNCTION share_question FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION share_question TO waybill_api;

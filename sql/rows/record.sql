@@ -1,4 +1,4 @@
--- The record of rows is used only while it means what it meant when it was written. Otherwise jobs wait for a person.
+-- The ledger is valid only while its key, source and receiver are unchanged. Otherwise a person must confirm it.
 
 CREATE FUNCTION follow_row_rules() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -9,86 +9,119 @@ BEGIN
     -- If one query with a certain key has gone and one has appeared, it was renamed.
     FOR renamed IN
         SELECT min(known.query) AS former, min(rule.key) AS name, known.row_key
-        FROM row_records AS known JOIN jsonb_each(queries) AS rule ON rule.value -> 'row_key' = to_jsonb(known.row_key)
-        WHERE destination_id = NEW.id AND retired_at IS NULL AND NOT queries ? known.query
-          AND NOT EXISTS (SELECT FROM row_records WHERE destination_id = NEW.id AND query = rule.key AND row_key = known.row_key)
-        GROUP BY known.row_key HAVING count(*) = 1
+        FROM row_records AS known
+        JOIN jsonb_each(queries) AS rule ON rule.value -> 'row_key' = to_jsonb(known.row_key)
+        WHERE destination_id = NEW.id
+          AND retired_at IS NULL
+          AND NOT queries ? known.query
+          AND NOT EXISTS (
+              SELECT FROM row_records WHERE destination_id = NEW.id AND query = rule.key AND row_key = known.row_key
+          )
+        GROUP BY known.row_key
+        HAVING count(*) = 1
     LOOP
-        UPDATE row_records SET query = renamed.name WHERE destination_id = NEW.id AND query = renamed.former AND row_key = renamed.row_key;
-        UPDATE row_records SET former_query = renamed.name WHERE destination_id = NEW.id AND former_query = renamed.former;
-        UPDATE answers SET rules = rules || jsonb_build_object('query', renamed.name) WHERE destination_id = NEW.id AND rules ->> 'query' = renamed.former;
+        UPDATE row_records
+        SET query = renamed.name
+        WHERE destination_id = NEW.id AND query = renamed.former AND row_key = renamed.row_key;
+        UPDATE row_records
+        SET former_query = renamed.name
+        WHERE destination_id = NEW.id AND former_query = renamed.former;
+        UPDATE answers
+        SET rules = rules || jsonb_build_object('query', renamed.name)
+        WHERE destination_id = NEW.id AND rules ->> 'query' = renamed.former;
     END LOOP;
-    UPDATE row_records SET retired_at = clock_timestamp()
-    WHERE destination_id = NEW.id AND retired_at IS NULL AND queries #> ARRAY[query, 'row_key'] IS DISTINCT FROM to_jsonb(row_key);
-    -- A running job may pass cutoff 2 before this commits. The backup may be older than a rule that appears during a hold.
-    INSERT INTO row_records AS known (destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline)
+    UPDATE row_records
+    SET retired_at = clock_timestamp()
+    WHERE destination_id = NEW.id
+      AND retired_at IS NULL
+      AND queries #> ARRAY[query, 'row_key'] IS DISTINCT FROM to_jsonb(row_key);
+    -- A running job may pass cutoff 2 before this commits.
+    -- The backup may be older than a rule that appears during a hold.
+    INSERT INTO row_records AS known (
+        destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline
+    )
     SELECT NEW.id, rule.key, ARRAY(SELECT jsonb_array_elements_text(rule.value -> 'row_key')), rule.value ->> 'send',
-           EXISTS (SELECT FROM export_jobs WHERE destination_id = NEW.id AND status IN ('Running', 'Delivering', 'Completed', 'OutcomeUnknown'))
+           EXISTS (
+               SELECT FROM export_jobs
+               WHERE destination_id = NEW.id AND status IN ('Running', 'Delivering', 'Completed', 'OutcomeUnknown')
+           )
                OR forgotten_write_offs(NEW.id) > 0,
            CASE WHEN may_have_forgotten_rules(NEW.id) THEN 0 ELSE system END, timeline
     FROM jsonb_each(queries) AS rule, database_history()
     ON CONFLICT (destination_id, query, row_key) DO UPDATE
     SET send = excluded.send, retired_at = NULL,
-        lacks_earlier_files = known.lacks_earlier_files OR (known.retired_at IS NOT NULL AND EXISTS (
-            SELECT FROM export_jobs WHERE destination_id = NEW.id AND (status = 'Running' OR delivery_authorized_at > known.retired_at)
-            UNION ALL
-            SELECT FROM row_records AS other JOIN row_batches ON record_id = other.id
-            WHERE other.destination_id = NEW.id AND kind = 'skip' AND built_at > known.retired_at));
+        lacks_earlier_files = known.lacks_earlier_files
+            OR (
+                known.retired_at IS NOT NULL
+                AND EXISTS (
+                    SELECT FROM export_jobs
+                    WHERE destination_id = NEW.id AND (status = 'Running' OR delivery_authorized_at > known.retired_at)
+                    UNION ALL
+                    SELECT FROM row_records AS other
+                    JOIN row_batches ON record_id = other.id
+                    WHERE other.destination_id = NEW.id AND kind = 'skip' AND built_at > known.retired_at
+                )
+            );
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION follow_row_rules IS 'Gives each query with a row_key its record, and retires the records of the others.';
+COMMENT ON FUNCTION follow_row_rules IS
+    'Gives each query with a row_key its record, and retires the records of the others.';
 
-CREATE TRIGGER begin_row_rules AFTER INSERT ON destinations FOR EACH ROW WHEN (NEW.rules ? 'rows') EXECUTE FUNCTION follow_row_rules();
+CREATE TRIGGER begin_row_rules AFTER INSERT ON destinations
+FOR EACH ROW WHEN (NEW.rules ? 'rows')
+EXECUTE FUNCTION follow_row_rules();
 
 CREATE TRIGGER follow_row_rules AFTER UPDATE OF rules ON destinations FOR EACH ROW
     WHEN (NEW.rules -> 'rows' IS DISTINCT FROM OLD.rules -> 'rows') EXECUTE FUNCTION follow_row_rules();
 
 CREATE FUNCTION written_off_rows(of_record integer) RETURNS bigint LANGUAGE sql STABLE AS $$
-    SELECT (SELECT coalesce(sum(CASE WHEN was_passed THEN (SELECT count(*) FROM row_entries WHERE batch_id = id AND is_current) ELSE rows_taken END), 0)
-            FROM row_batches WHERE record_id = of_record AND kind = 'skip' AND built_at IS NOT NULL)
-         + (SELECT count(*) FROM standing_of_rows(ARRAY(
-                SELECT DISTINCT entry.key FROM problems, batches_of_delivery(tenant_id, delivery_key) AS batch,
-                     LATERAL (SELECT key FROM row_entries WHERE batch_id = batch.id AND is_current OFFSET 0) AS entry
-                WHERE closed_as = 'dismissed' AND state IN ('rows_refused', 'contradicted') AND batch.record_id = of_record
-                  AND destination_id = (SELECT destination_id FROM row_records WHERE id = of_record))) WHERE standing = 'written_off')
+    SELECT (
+        SELECT coalesce(
+            sum(
+                CASE
+                    WHEN was_passed THEN (SELECT count(*) FROM row_entries WHERE batch_id = id AND is_current)
+                    ELSE rows_taken
+                END
+            ),
+            0
+        )
+        FROM row_batches
+        WHERE record_id = of_record AND kind = 'skip' AND built_at IS NOT NULL
+    ) + (
+        SELECT count(*)
+        FROM standing_of_rows(ARRAY(
+            SELECT DISTINCT entry.key
+            FROM problems, batches_of_delivery(tenant_id, delivery_key) AS batch,
+                 LATERAL (SELECT key FROM row_entries WHERE batch_id = batch.id AND is_current OFFSET 0) AS entry
+            WHERE closed_as = 'dismissed'
+              AND state IN ('rows_refused', 'contradicted')
+              AND batch.record_id = of_record
+              AND destination_id = (SELECT destination_id FROM row_records WHERE id = of_record)
+        ))
+        WHERE standing = 'written_off'
+    )
 $$;
-COMMENT ON FUNCTION written_off_rows IS 'How many rows of a ledger people have skipped or written off, including refused ones.';
+COMMENT ON FUNCTION written_off_rows IS
+    'How many rows of a ledger people have skipped or written off, including refused ones.';
 REVOKE ALL ON FUNCTION written_off_rows FROM PUBLIC;
 
 CREATE FUNCTION forgotten_write_offs(destination uuid) RETURNS bigint LANGUAGE sql STABLE AS $$
-    SELECT coalesce(sum(written_off_rows(id)), 0) FROM row_records
-    WHERE destination_id = destination AND retired_at IS NOT NULL AND coalesce(receiver = receiver_in_force(destination), true)
+    SELECT coalesce(sum(written_off_rows(id)), 0)
+    FROM row_records
+    WHERE destination_id = destination
+      AND retired_at IS NOT NULL
+      AND coalesce(receiver = receiver_in_force(destination), true)
 $$;
 COMMENT ON FUNCTION forgotten_write_offs IS 'The same for the former ledgers of a destination''s receiver.';
 REVOKE ALL ON FUNCTION forgotten_write_offs FROM PUBLIC;
 
-CREATE FUNCTION doubt_ledger(of_record integer) RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION doubt_ledger(of_record integer) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     UPDATE row_records SET lacks_earlier_files = true WHERE id = of_record
 $$;
 COMMENT ON FUNCTION doubt_ledger IS 'Makes jobs wait until a person has confirmed the ledger.';
 REVOKE ALL ON FUNCTION doubt_ledger FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION doubt_ledger TO waybill_worker;
-
-CREATE FUNCTION why_rows_wait(destination uuid) RETURNS text LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-BEGIN
-    RETURN (SELECT wait FROM row_records AS known, wait_of_record(known) AS wait
-            WHERE destination_id = destination AND retired_at IS NULL AND send <> 'all' AND wait IS NOT NULL
-            ORDER BY wait <> 'restored', wait = 'earlier_files', wait LIMIT 1);
-END $$;
-COMMENT ON FUNCTION why_rows_wait IS 'What a person must say about a destination''s records before any of its jobs starts.';
-REVOKE ALL ON FUNCTION why_rows_wait FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION why_rows_wait TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
-    waybill_worker;
-
-CREATE FUNCTION wait_of_record(known row_records) RETURNS text LANGUAGE plpgsql STABLE AS $$
-BEGIN
-    RETURN CASE WHEN NOT history_is_known(NULL, known.known_system, known.known_timeline, true) THEN 'restored'
-                WHEN known.receiver <> receiver_in_force(known.destination_id) THEN 'other_receiver'
-                WHEN known.question IS NOT NULL THEN known.question
-                WHEN known.lacks_earlier_files THEN 'earlier_files' END;
-END $$;
-COMMENT ON FUNCTION wait_of_record IS 'Why a record may no longer say which rows the partner has.';
-REVOKE ALL ON FUNCTION wait_of_record FROM PUBLIC;
 
 CREATE FUNCTION confirm_rows(destination uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -98,34 +131,26 @@ BEGIN
     END IF;
     UPDATE row_records AS known
     SET lacks_earlier_files = false, known_system = here.system, known_timeline = here.timeline,
-        checked_since = CASE WHEN wait_of_record(known) IN ('restored', 'earlier_files') THEN 'infinity' ELSE checked_since END,
-        restored_after = CASE WHEN wait_of_record(known) = 'restored' THEN (SELECT max(id) FROM row_batches) ELSE restored_after END
-    FROM database_history() AS here WHERE destination_id = destination AND retired_at IS NULL;
-    PERFORM wake_job(id) FROM (SELECT id FROM export_jobs WHERE destination_id = destination AND status = 'Queued' ORDER BY created_at LIMIT 1000) AS waiting;
+        checked_since = CASE
+            WHEN wait_of_record(known) IN ('restored', 'earlier_files') THEN 'infinity'
+            ELSE checked_since
+        END,
+        restored_after = CASE
+            WHEN wait_of_record(known) = 'restored' THEN (SELECT max(id) FROM row_batches)
+            ELSE restored_after
+        END
+    FROM database_history() AS here
+    WHERE destination_id = destination AND retired_at IS NULL;
+    PERFORM wake_job(id)
+    FROM (
+        SELECT id
+        FROM export_jobs
+        WHERE destination_id = destination AND status = 'Queued'
+        ORDER BY created_at LIMIT 1000
+    ) AS waiting;
     RETURN true;
 END $$;
-COMMENT ON FUNCTION confirm_rows IS 'Records a person''s word that the records of a destination lack no row that has left. False during a hold.';
+COMMENT ON FUNCTION confirm_rows IS
+    'Records a person''s word that the records of a destination lack no row that has left. False during a hold.';
 REVOKE ALL ON FUNCTION confirm_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION confirm_rows TO waybill_api;
-
-CREATE FUNCTION unrecorded_deliveries(destination uuid) RETURNS text[] LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT ARRAY(
-        SELECT DISTINCT called
-        FROM row_records AS known,
-             LATERAL (SELECT EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND kind = 'skip'
-                                       AND built_at > (SELECT max(recorded_at) FROM accepted_losses))) AS since (has_skipped),
-             LATERAL (SELECT delivery_key FROM export_jobs AS job
-                      WHERE NOT has_skipped AND destination_id = destination AND status = 'Completed' AND delivery_forgotten
-                        AND job.created_at > coalesce((SELECT began_at FROM row_batches WHERE id = restored_after), '-infinity')
-                        AND NOT EXISTS (SELECT FROM rows_carried_by(job) JOIN row_batches ON id = batch_id WHERE record_id = known.id AND built_at IS NOT NULL)
-                      UNION ALL
-                      SELECT format('the file that the answer %s is about', name) FROM answers_about_forgotten_files(destination) AS name WHERE NOT has_skipped
-                      UNION ALL
-                      SELECT key FROM journaled_deliveries() AS one
-                      WHERE NOT has_skipped AND one.destination = known.destination_id AND has_arrived AND (lacks_rows OR NOT is_returned)) AS delivery (called)
-        WHERE destination_id = destination AND retired_at IS NULL AND send = 'once' AND wait_of_record(known) = 'restored'
-        ORDER BY called LIMIT 10)
-$$;
-COMMENT ON FUNCTION unrecorded_deliveries IS 'Some deliveries that a person, an answer or a journal shows to have arrived in the time that a restore has lost, and whose rows nobody has skipped since.';
-REVOKE ALL ON FUNCTION unrecorded_deliveries FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION unrecorded_deliveries TO waybill_api;

@@ -11,62 +11,70 @@ DECLARE
 BEGIN
     PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
     INSERT INTO row_batches (record_id, kind, decided_by, reason, send, built_at, is_open, counts_debts)
-    SELECT id, 'release', person, why, send, clock_timestamp(), false, true FROM row_records WHERE id = of_record RETURNING id INTO release;
+    SELECT id, 'release', person, why, send, clock_timestamp(), false, true
+    FROM row_records
+    WHERE id = of_record
+    RETURNING id
+    INTO release;
     -- A debt whose row has arrived is over. The release begins a new one.
-    DELETE FROM row_debts AS debt USING paying_batches(of_record) WHERE key = ANY (keys) AND carried_by + 0 = payer AND debt.position <@ arrived;
+    DELETE FROM row_debts AS debt USING paying_batches(of_record)
+    WHERE key = ANY (keys) AND carried_by + 0 = payer AND debt.position <@ arrived;
     PERFORM make_due(keys);
-    PERFORM CASE WHEN withholds_rows(of_record) THEN owe_again(batch, latest.owed, latest.digests) ELSE reach_back_to(batch) END
-    FROM (SELECT batch_id, array_agg(key) AS owed, array_agg(digest) AS digests
-          FROM unnest(keys) AS one, LATERAL (SELECT * FROM holders_of_row(one) ORDER BY batch_id DESC LIMIT 1) AS holder GROUP BY batch_id) AS latest
+    PERFORM CASE
+        WHEN withholds_rows(of_record) THEN owe_again(batch, latest.owed, latest.digests)
+        ELSE reach_back_to(batch)
+    END
+    FROM (
+        SELECT batch_id, array_agg(key) AS owed, array_agg(digest) AS digests
+        FROM unnest(keys) AS one, LATERAL (SELECT * FROM holders_of_row(one) ORDER BY batch_id DESC LIMIT 1) AS holder
+        GROUP BY batch_id
+    ) AS latest
     JOIN row_batches AS batch ON batch.id = latest.batch_id;
     WITH freed AS (
-        UPDATE row_entries AS entry SET released_by = release, is_current = false
-        WHERE ctid = ANY (ARRAY(SELECT found.ctid FROM unnest(keys) AS one, LATERAL (
-                  SELECT ctid FROM row_entries WHERE key = one AND is_current
-                  UNION ALL SELECT ctid FROM row_entries WHERE key = one AND NOT is_current OFFSET 0) AS found))
-          AND released_by IS NULL AND position <@ (SELECT held FROM row_batches WHERE id = entry.batch_id)
-        RETURNING key, batch_id, position)
-    SELECT array_agg(batch_id), array_agg(positions), (SELECT count(DISTINCT key) FROM freed) INTO holders, places, released
-    FROM (SELECT batch_id, range_agg(int4range(position, position + 1)) AS positions FROM freed GROUP BY batch_id) AS holder;
+        UPDATE row_entries AS entry
+        SET released_by = release, is_current = false
+        WHERE ctid = ANY (ARRAY(
+            SELECT found.ctid
+            FROM unnest(keys) AS one,
+                 LATERAL (
+                     SELECT ctid
+                     FROM row_entries
+                     WHERE key = one AND is_current
+                     UNION ALL
+                     SELECT ctid
+                     FROM row_entries
+                     WHERE key = one AND NOT is_current
+                     OFFSET 0
+                 ) AS found
+        ))
+          AND released_by IS NULL
+          AND position <@ (SELECT held FROM row_batches WHERE id = entry.batch_id)
+        RETURNING key, batch_id, position
+    )
+    SELECT array_agg(batch_id), array_agg(positions), (SELECT count(DISTINCT key) FROM freed)
+    INTO holders, places, released
+    FROM (
+        SELECT batch_id, range_agg(int4range(position, position + 1)) AS positions FROM freed GROUP BY batch_id
+    ) AS holder;
     -- A recovery only repeats what the journals have already.
-    PERFORM note_write_off(holder, positions, person, why, true) FROM unnest(holders, places) AS one (holder, positions) WHERE NOT installation_is_held();
+    PERFORM note_write_off(holder, positions, person, why, true)
+    FROM unnest(holders, places) AS one (holder, positions)
+    WHERE NOT installation_is_held();
     UPDATE row_batches SET was_passed = true WHERE id = ANY (holders);
     -- A build that is under way may have withheld these rows already, and must not call them missing.
     UPDATE row_debts SET seen_by = release, carried_by = NULL, position = NULL WHERE key = ANY (keys);
     UPDATE row_batches SET rows_taken = released WHERE id = release;
     RETURN released;
 END $$;
-COMMENT ON FUNCTION release_rows IS 'Lets rows leave again, by a person''s decision, and returns how many had been withheld.';
+COMMENT ON FUNCTION release_rows IS
+    'Lets rows leave again, by a person''s decision, and returns how many had been withheld.';
 REVOKE ALL ON FUNCTION release_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_rows TO waybill_api;
 
--- A plan that was made while the tables were small would read one of them again for each row.
-CREATE FUNCTION refused_rows_on_record(of_job uuid) RETURNS TABLE (row_digest uuid, record_id integer, is_disputed boolean, is_current boolean)
-LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off SET jit = off AS $$
-BEGIN
-    RETURN QUERY
-    WITH carried AS MATERIALIZED (
-        SELECT batch.id, batch.record_id, one.positions,
-               ARRAY(SELECT (other.job).id FROM carriers_of(batch) AS other WHERE (other.job).id <> of_job AND other.positions && one.positions) AS others
-        FROM export_jobs AS job, rows_carried_by(job) AS one, row_batches AS batch WHERE job.id = of_job AND batch.id = one.batch_id)
-    SELECT verdict.row_digest, entry.record_id,
-           -- A partner may refuse the rows of a resend just because they have accepted them before.
-           verdict.is_disputed OR EXISTS (SELECT FROM unnest(entry.others) AS other WHERE (verdict_of_row(other, verdict.row_digest)).result = 'accepted'),
-           entry.is_current
-    FROM row_verdicts(of_job) AS verdict
-    LEFT JOIN LATERAL (SELECT carried.record_id, carried.others, one.is_current, one.released_by
-                       FROM entries_of_row(verdict.row_digest) AS one JOIN carried ON carried.id = one.batch_id AND one.position <@ carried.positions
-                       LIMIT 1) AS entry ON true
-    WHERE verdict.result = 'refused' AND NOT verdict.is_group
-      AND CASE WHEN entry.is_current IS FALSE THEN entry.released_by IS NOT NULL OR (holder_of_row(verdict.row_digest)).kind IS DISTINCT FROM 'skip'
-               ELSE is_refused_in((SELECT written_off_parts(of_job)), verdict.row_digest) IS NOT TRUE END;
-END $$;
-COMMENT ON FUNCTION refused_rows_on_record IS 'The refused rows of a job, without returns that are written off. A row has no record if the job''s file has no such key, and is not current once it was released or has left again.';
-REVOKE ALL ON FUNCTION refused_rows_on_record FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION refused_rows_on_record TO waybill_api;
-
-CREATE FUNCTION release_refused_rows(tenant uuid, of_job uuid, person text, why text,
-                                     OUT outcome text, OUT released bigint, OUT released_before bigint, OUT disputed bigint, OUT not_on_record bigint)
+CREATE FUNCTION release_refused_rows(
+    tenant uuid, of_job uuid, person text, why text, OUT outcome text, OUT released bigint, OUT released_before bigint,
+    OUT disputed bigint, OUT not_on_record bigint
+)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE tenant_id = tenant AND id = of_job);
@@ -79,67 +87,57 @@ BEGIN
     SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed), count(*) FILTER (WHERE NOT is_current),
            count(*) FILTER (WHERE is_current AND is_disputed), count(*) FILTER (WHERE is_current IS NULL)
     INTO released, released_before, disputed, not_on_record FROM refused_rows_on_record(job.id);
-    outcome := CASE WHEN answer_with_differences(job.id) IS NOT NULL THEN 'ReadDifferently'
-                    WHEN standing.result = 'refused' THEN 'WhollyRefused' WHEN standing.is_disputed THEN 'Disputed'
-                    WHEN EXISTS (SELECT FROM refused_rows_on_record(job.id) WHERE NOT withholds_rows(record_id)) THEN 'SendsAll'
-                    WHEN released = 0 THEN 'NothingToRelease' WHEN job.status <> 'Completed' THEN 'NotCompleted'
-                    WHEN was_numbered_differently(job) THEN 'NumberedDifferently'
-                    -- The rows may have been released, and have left again, in the lost time.
-                    WHEN was_lost_since(job.publish_intended_at) THEN 'BeforeLoss' ELSE 'Released' END;
+    outcome := CASE
+        WHEN answer_with_differences(job.id) IS NOT NULL THEN 'ReadDifferently'
+        WHEN standing.result = 'refused' THEN 'WhollyRefused'
+        WHEN standing.is_disputed THEN 'Disputed'
+        WHEN EXISTS (SELECT FROM refused_rows_on_record(job.id) WHERE NOT withholds_rows(record_id)) THEN 'SendsAll'
+        WHEN released = 0 THEN 'NothingToRelease'
+        WHEN job.status <> 'Completed' THEN 'NotCompleted'
+        WHEN was_numbered_differently(job) THEN 'NumberedDifferently'
+        -- The rows may have been released, and have left again, in the lost time.
+        WHEN was_lost_since(job.publish_intended_at) THEN 'BeforeLoss'
+        ELSE 'Released'
+    END;
     IF outcome <> 'Released' THEN
         released := 0;
     ELSIF person IS NOT NULL THEN
         PERFORM release_rows(record_id, digests, person, why)
-        FROM (SELECT record_id, array_agg(row_digest) AS digests FROM refused_rows_on_record(job.id) WHERE is_current AND NOT is_disputed GROUP BY record_id) AS one;
+        FROM (
+            SELECT record_id, array_agg(row_digest) AS digests
+            FROM refused_rows_on_record(job.id)
+            WHERE is_current AND NOT is_disputed
+            GROUP BY record_id
+        ) AS one;
     END IF;
 END $$;
-COMMENT ON FUNCTION release_refused_rows IS 'Lets exactly the rows leave again that the partner has refused of this job. Without a person, it only counts.';
+COMMENT ON FUNCTION release_refused_rows IS
+    'Lets exactly the rows leave again that the partner has refused of this job. Without a person, it only counts.';
 REVOKE ALL ON FUNCTION release_refused_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION release_refused_rows TO waybill_api;
 
-CREATE FUNCTION withdraw_releases(job export_jobs, keys uuid[], accepted_times timestamptz[]) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION withdraw_releases(job export_jobs, keys uuid[], accepted_times timestamptz[]) RETURNS void
+LANGUAGE plpgsql AS $$
 BEGIN
-    UPDATE public.row_entries AS entry SET released_by = NULL, is_current = true
+    UPDATE public.row_entries AS entry
+    SET released_by = NULL, is_current = true
     WHERE ctid = ANY (ARRAY(
-              SELECT found.ctid FROM unnest(keys, accepted_times) AS one (key, accepted_at), public.rows_carried_by(job) AS carried,
-                   LATERAL (SELECT ctid, * FROM public.row_entries WHERE key = one.key AND NOT is_current OFFSET 0) AS found
-              WHERE found.batch_id = carried.batch_id AND found.position <@ carried.positions
-                AND (SELECT built_at FROM public.row_batches WHERE id = found.released_by) < accepted_at))
-      AND NOT EXISTS (SELECT FROM public.entries_of_row(entry.key) AS other WHERE other.is_current OR other.batch_id > entry.batch_id);
-    PERFORM follow_debts(batch.record_id, keys) FROM public.rows_carried_by(job) JOIN public.row_batches AS batch ON batch.id = batch_id WHERE FOUND;
+        SELECT found.ctid
+        FROM unnest(keys, accepted_times) AS one (key, accepted_at), public.rows_carried_by(job) AS carried,
+             LATERAL (SELECT ctid, * FROM public.row_entries WHERE key = one.key AND NOT is_current OFFSET 0) AS found
+        WHERE found.batch_id = carried.batch_id
+          AND found.position <@ carried.positions
+          AND (SELECT built_at FROM public.row_batches WHERE id = found.released_by) < accepted_at
+    ))
+      AND NOT EXISTS (
+          SELECT FROM public.entries_of_row(entry.key) AS other
+          WHERE other.is_current OR other.batch_id > entry.batch_id
+      );
+    PERFORM follow_debts(batch.record_id, keys)
+    FROM public.rows_carried_by(job)
+    JOIN public.row_batches AS batch ON batch.id = batch_id
+    WHERE FOUND;
 END $$;
-COMMENT ON FUNCTION withdraw_releases IS 'Takes back the releases of these rows from before each of these times, unless a build has taken the row.';
+COMMENT ON FUNCTION withdraw_releases IS
+    'Takes back the releases of these rows from before each of these times, unless a build has taken the row.';
 REVOKE ALL ON FUNCTION withdraw_releases FROM PUBLIC;
-
-CREATE FUNCTION has_open_refusals(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-BEGIN
-    RETURN EXISTS (
-        SELECT FROM job_answers AS standing JOIN export_jobs AS job ON job.id = standing.job_id
-        WHERE standing.job_id = of_job AND standing.result = 'partly_accepted'
-          AND NOT EXISTS (SELECT FROM problems
-                          WHERE tenant_id = job.tenant_id AND delivery_key = owed_key(job) AND closed_as = 'dismissed' AND state = 'rows_refused'
-                            AND problems.raised_at >= standing.raised_at)
-          AND (standing.is_disputed OR standing.disputed_rows > 0
-               -- Any row may be among those that the partner has not named.
-               OR ((standing.refused_groups > 0 OR standing.refused_rows = 0 OR standing.counts_disagree)
-                   AND (SELECT bool_or(is_current OR NOT withholds_rows(batch.record_id))
-                        FROM rows_carried_by(job) AS one JOIN row_batches AS batch ON batch.id = one.batch_id
-                        JOIN row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions) IS NOT FALSE)
-               OR has_unreleased_returns(job)
-               OR EXISTS (SELECT FROM refused_rows_on_record(of_job) WHERE coalesce(is_current, true))));
-END $$;
-COMMENT ON FUNCTION has_open_refusals IS 'True of a partly accepted job until a person has dismissed the problem, or nothing is disputed and each refused row was released or has left again.';
-REVOKE ALL ON FUNCTION has_open_refusals FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION has_open_refusals TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
-    waybill_worker;
-
-CREATE FUNCTION withholds_rows(of_record integer) RETURNS boolean LANGUAGE sql STABLE
-    RETURN (SELECT send <> 'all' FROM public.row_records WHERE id = of_record);
-COMMENT ON FUNCTION withholds_rows IS 'False if every file has all rows of the query, so that a release would change nothing.';
-
-CREATE FUNCTION holder_of_row(of_key uuid) RETURNS row_batches LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
-BEGIN
-    RETURN (SELECT batch FROM row_batches AS batch WHERE id = (SELECT batch_id FROM row_entries WHERE key = of_key AND is_current));
-END $$;
-COMMENT ON FUNCTION holder_of_row IS 'The file or skip because of which a row counts as sent.';
-REVOKE ALL ON FUNCTION holder_of_row FROM PUBLIC;

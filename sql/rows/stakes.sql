@@ -1,8 +1,10 @@
--- The rows that a person's decision about a file concerns. host/rules/src/verbs/ makes a plan from their counts and sums.
+-- The rows that a person's decision about a file concerns.
+-- host/rules/src/verbs/ makes a plan from their counts and sums.
 
 -- A plan that was made while the tables were small would read one of them again for each row.
 CREATE FUNCTION refused_entries(of_job uuid, is_whole boolean) RETURNS SETOF row_entries
-LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
+SET enable_seqscan = off AS $$
 DECLARE
     own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
     carried record;
@@ -15,98 +17,218 @@ BEGIN
         RETURN;
     END IF;
     FOR carried IN
-        -- A set's summary counts as having all rows that it has read. The partner may have accepted those in the files that hold them.
-        SELECT batch.id, one.positions - (
-            SELECT coalesce(range_agg(other.positions), '{}') FROM carriers_of(batch) AS other
-            WHERE (other.job).delivery_key <> own.delivery_key AND other.positions <@ one.positions
-              AND coalesce((SELECT result IN ('accepted', 'partly_accepted') FROM job_answers WHERE job_id = (other.job).id), EXISTS (
-                  SELECT FROM export_attempt_events WHERE job_id = (other.job).id AND detail @? '$.acknowledgments[*] ? (@.says == "accepted")'))) AS positions
-        FROM rows_carried_by(own) AS one JOIN row_batches AS batch ON batch.id = one.batch_id JOIN row_records AS known ON known.id = record_id
+        -- A set's summary counts as having all rows that it has read.
+        -- The partner may have accepted those in the files that hold them.
+        SELECT batch.id,
+               one.positions - (
+                   SELECT coalesce(range_agg(other.positions), '{}')
+                   FROM carriers_of(batch) AS other
+                   WHERE (other.job).delivery_key <> own.delivery_key
+                     AND other.positions <@ one.positions
+                     AND coalesce(
+                         (
+                             SELECT result IN ('accepted', 'partly_accepted')
+                             FROM job_answers
+                             WHERE job_id = (other.job).id
+                         ),
+                         EXISTS (
+                             SELECT FROM export_attempt_events
+                             WHERE job_id = (other.job).id AND detail @? '$.acknowledgments[*] ? (@.says == "accepted")'
+                         )
+                     )
+               ) AS positions
+        FROM rows_carried_by(own) AS one
+        JOIN row_batches AS batch ON batch.id = one.batch_id
+        JOIN row_records AS known ON known.id = record_id
         WHERE known.retired_at IS NULL AND known.send <> 'all'
     LOOP
-        RETURN QUERY SELECT * FROM row_entries WHERE batch_id = carried.id AND position <@ carried.positions AND is_current
-                       AND is_refused_in((SELECT written_off_parts(of_job)), key) IS NOT TRUE;
+        RETURN QUERY
+        SELECT *
+        FROM row_entries
+        WHERE batch_id = carried.id
+          AND position <@ carried.positions
+          AND is_current
+          AND is_refused_in((SELECT written_off_parts(of_job)), key) IS NOT TRUE;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION refused_entries IS 'The refused rows of one file that still count as sent. is_whole says that the partner has refused the file, and not single rows.';
+COMMENT ON FUNCTION refused_entries IS
+    'The refused rows of one file that still count as sent. is_whole says that the partner has refused the file, and '
+    'not single rows.';
 REVOKE ALL ON FUNCTION refused_entries FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION refused_entries TO waybill_api;
 
 CREATE FUNCTION note_refusals_written_off(of_job uuid, is_whole boolean, person text, why text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    PERFORM note_write_off(batch_id, range_agg(int4range(position, position + 1)), person, why) FROM refused_entries(of_job, is_whole) GROUP BY batch_id;
+    PERFORM note_write_off(batch_id, range_agg(int4range(position, position + 1)), person, why)
+    FROM refused_entries(of_job, is_whole)
+    GROUP BY batch_id;
 END $$;
-COMMENT ON FUNCTION note_refusals_written_off IS 'Lets the write-off of refused rows outlive a restore, which forgets the dismissal of their problem.';
+COMMENT ON FUNCTION note_refusals_written_off IS
+    'Lets the write-off of refused rows outlive a restore, which forgets the dismissal of their problem.';
 REVOKE ALL ON FUNCTION note_refusals_written_off FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION note_refusals_written_off TO waybill_api;
 
 CREATE FUNCTION rows_at_stake(of_job uuid, is_refused_whole boolean, with_unsent boolean)
 RETURNS TABLE (kind text, query text, currency text, count bigint, total text, digest bigint)
-LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off SET jit = off SET work_mem = '32MB' AS $$
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
+SET jit = off SET work_mem = '32MB' AS $$
 DECLARE
     own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
-    batches row_batches[] := ARRAY(SELECT one FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS one WHERE with_unsent);
+    batches row_batches[] := ARRAY(
+        SELECT one FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS one WHERE with_unsent
+    );
 BEGIN
     RETURN QUERY
     WITH unsent AS MATERIALIZED (
-        SELECT batch.record_id, one.* FROM unnest(batches) AS batch, LATERAL (
-            SELECT key, CASE WHEN is_carried THEN 'carried' WHEN NOT needs_person THEN 'due' WHEN why = 'held' THEN 'held' ELSE 'stuck' END AS kind
-            FROM rows_owed_by(batch) WHERE NOT is_surplus
-            UNION ALL
-            SELECT key, 'due' FROM (SELECT (standing_of_batch(batch)).held - arrived_rows(batch) AS waiting OFFSET 0) AS file, LATERAL (
-                SELECT key FROM row_entries WHERE batch.built_at IS NOT NULL AND NOT isempty(waiting)
-                                              AND batch_id = batch.id AND position <@ waiting AND is_current OFFSET 0) AS entry) AS one),
+        SELECT batch.record_id, one.*
+        FROM unnest(batches) AS batch,
+             LATERAL (
+                 SELECT key,
+                        CASE
+                            WHEN is_carried THEN 'carried'
+                            WHEN NOT needs_person THEN 'due'
+                            WHEN why = 'held' THEN 'held'
+                            ELSE 'stuck'
+                        END AS kind
+                 FROM rows_owed_by(batch)
+                 WHERE NOT is_surplus
+                 UNION ALL
+                 SELECT key, 'due'
+                 FROM (SELECT (standing_of_batch(batch)).held - arrived_rows(batch) AS waiting OFFSET 0) AS file,
+                      LATERAL (
+                          SELECT key
+                          FROM row_entries
+                          WHERE batch.built_at IS NOT NULL
+                            AND NOT isempty(waiting)
+                            AND batch_id = batch.id
+                            AND position <@ waiting
+                            AND is_current
+                          OFFSET 0
+                      ) AS entry
+             ) AS one
+    ),
     found AS (
         -- Grouping joins the two lists in one pass, whatever the planner knows of their sizes.
-        SELECT joined.kind, record_id, key, coalesce(joined.amount, debt.amount) AS amount, coalesce(joined.currency, debt.currency) AS currency
-        FROM (SELECT key, max(half.kind) AS kind, max(record_id) AS record_id, max(amount) AS amount, max(half.currency) AS currency
-              FROM (SELECT key, unsent.kind, record_id, NULL AS amount, NULL AS currency FROM unsent
-                    UNION ALL
-                    SELECT key, NULL, NULL, amount, sent.currency FROM row_amounts AS sent
-                    WHERE batch_id = ANY (ARRAY(SELECT max(id) FROM unnest(batches) WHERE rows_taken > 0 GROUP BY record_id)) AND EXISTS (TABLE unsent)) AS half
-              GROUP BY key) AS joined
-        LEFT JOIN LATERAL (SELECT amount, one.currency FROM row_debts AS one WHERE joined.amount IS NULL AND one.key = joined.key LIMIT 1) AS debt ON true
+        SELECT joined.kind, record_id, key, coalesce(joined.amount, debt.amount) AS amount,
+               coalesce(joined.currency, debt.currency) AS currency
+        FROM (
+            SELECT key, max(half.kind) AS kind, max(record_id) AS record_id, max(amount) AS amount,
+                   max(half.currency) AS currency
+            FROM (
+                SELECT key, unsent.kind, record_id, NULL AS amount, NULL AS currency
+                FROM unsent
+                UNION ALL
+                SELECT key, NULL, NULL, amount, sent.currency
+                FROM row_amounts AS sent
+                WHERE batch_id = ANY (
+                    ARRAY(SELECT max(id) FROM unnest(batches) WHERE rows_taken > 0 GROUP BY record_id)
+                )
+                  AND EXISTS (TABLE unsent)
+            ) AS half
+            GROUP BY key
+        ) AS joined
+        LEFT JOIN LATERAL (
+            SELECT amount, one.currency
+            FROM row_debts AS one
+            WHERE joined.amount IS NULL AND one.key = joined.key
+            LIMIT 1
+        ) AS debt ON true
         WHERE joined.kind IS NOT NULL
         UNION ALL
-        SELECT 'refused', (SELECT record_id FROM row_batches WHERE id = entry.batch_id), entry.key, amount, sent.currency
+        SELECT 'refused', (SELECT record_id FROM row_batches WHERE id = entry.batch_id), entry.key, amount,
+               sent.currency
         FROM refused_entries(of_job, is_refused_whole) AS entry
-        LEFT JOIN LATERAL (SELECT * FROM row_amounts WHERE batch_id = entry.batch_id AND position = entry.position LIMIT 1) AS sent ON true
-        WHERE NOT (is_refused_whole AND EXISTS (
-            SELECT FROM problems WHERE tenant_id = own.tenant_id AND delivery_key = owed_key(own) AND closed_as = 'dismissed' AND state = 'contradicted'
-              AND raised_at >= (SELECT max(recorded_at) FROM events WHERE job_id = of_job AND type = 'job.contradicted'))))
-    SELECT found.kind, (SELECT known.query FROM row_records AS known WHERE id = record_id), found.currency, count(*), sum(amount)::text,
-           bit_xor(uuid_hash_extended(key, 0))
-    FROM found GROUP BY found.kind, record_id, found.currency ORDER BY 1, 2, 3;
+        LEFT JOIN LATERAL (
+            SELECT * FROM row_amounts WHERE batch_id = entry.batch_id AND position = entry.position LIMIT 1
+        ) AS sent ON true
+        WHERE NOT (
+            is_refused_whole
+            AND EXISTS (
+                SELECT FROM problems
+                WHERE tenant_id = own.tenant_id
+                  AND delivery_key = owed_key(own)
+                  AND closed_as = 'dismissed'
+                  AND state = 'contradicted'
+                  AND raised_at >= (
+                      SELECT max(recorded_at) FROM events WHERE job_id = of_job AND type = 'job.contradicted'
+                  )
+            )
+        )
+    )
+    SELECT found.kind, (SELECT known.query FROM row_records AS known WHERE id = record_id), found.currency, count(*),
+           sum(amount)::text, bit_xor(uuid_hash_extended(key, 0))
+    FROM found
+    GROUP BY found.kind, record_id, found.currency
+    ORDER BY 1, 2, 3;
 END $$;
-COMMENT ON FUNCTION rows_at_stake IS 'Counts and sums the rows of a file that are refused and not written off, and those of its delivery that are due, held, stuck, or carried by a later file.';
+COMMENT ON FUNCTION rows_at_stake IS
+    'Counts and sums the rows of a file that are refused and not written off, and those of its delivery that are due, '
+    'held, stuck, or carried by a later file.';
 REVOKE ALL ON FUNCTION rows_at_stake FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION rows_at_stake TO waybill_api, waybill_corrector, waybill_reader;
 
-CREATE FUNCTION rows_in_ledgers(destination uuid) RETURNS TABLE (kind text, query text, currency text, count bigint, total text, digest bigint)
+CREATE FUNCTION rows_in_ledgers(destination uuid)
+RETURNS TABLE (kind text, query text, currency text, count bigint, total text, digest bigint)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
-    SELECT one.kind, known.query, currency, sum(count)::bigint, sum(total)::text, 0::bigint FROM row_records AS known, LATERAL (
-        SELECT 'written_off' AS kind, NULL AS currency, written_off_rows(known.id) + (SELECT count(*) FROM debts_in(known.id) WHERE why = 'held') AS count,
-               NULL::numeric AS total
-        UNION ALL
-        SELECT 'sent', counted.* FROM row_batches AS batch, LATERAL (
-            SELECT currency, count(*), sum(amount) FROM (
-                SELECT max(currency) AS currency, max(amount) AS amount
-                FROM (SELECT position, is_current, NULL AS currency, NULL AS amount FROM row_entries WHERE batch_id = batch.id
-                      UNION ALL SELECT position, false, currency, amount FROM row_amounts WHERE batch_id = batch.id) AS half
-                WHERE position <@ (SELECT (standing_of_batch(batch)).held) GROUP BY position HAVING bool_or(is_current)) AS entry
-            GROUP BY currency) AS counted
-        -- Reading the rows of a large ledger would take too long, so those are only counted.
-        WHERE record_id = known.id AND batch.kind = 'file' AND (SELECT sum(rows_taken) FROM row_batches WHERE record_id = known.id) <= 2000000
-        UNION ALL
-        SELECT 'sent', NULL, sum(rows_taken) FILTER (WHERE kind = 'file'), NULL FROM row_batches WHERE record_id = known.id HAVING sum(rows_taken) > 2000000) AS one
-    WHERE known.id IN (SELECT CASE WHEN question = 'takeover' THEN (SELECT max(id) FROM row_records WHERE destination_id::text = own.question_about
-                                                                      AND query = own.query AND retired_at IS NULL) ELSE id END
-                       FROM row_records AS own WHERE destination_id = destination AND retired_at IS NULL
-                         AND wait_of_record(own) = nullif(why_rows_wait(destination), 'purged') AND record_returned_to(own) IS NULL)
+    SELECT one.kind, known.query, currency, sum(count)::bigint, sum(total)::text, 0::bigint
+    FROM row_records AS known,
+         LATERAL (
+             SELECT 'written_off' AS kind, NULL AS currency,
+                    written_off_rows(known.id) + (SELECT count(*) FROM debts_in(known.id) WHERE why = 'held') AS count,
+                    NULL::numeric AS total
+             UNION ALL
+             SELECT 'sent', counted.*
+             FROM row_batches AS batch,
+                  LATERAL (
+                      SELECT currency, count(*), sum(amount)
+                      FROM (
+                          SELECT max(currency) AS currency, max(amount) AS amount
+                          FROM (
+                              SELECT position, is_current, NULL AS currency, NULL AS amount
+                              FROM row_entries
+                              WHERE batch_id = batch.id
+                              UNION ALL
+                              SELECT position, false, currency, amount
+                              FROM row_amounts
+                              WHERE batch_id = batch.id
+                          ) AS half
+                          WHERE position <@ (SELECT (standing_of_batch(batch)).held)
+                          GROUP BY position
+                          HAVING bool_or(is_current)
+                      ) AS entry
+                      GROUP BY currency
+                  ) AS counted
+             -- Reading the rows of a large ledger would take too long, so those are only counted.
+             WHERE record_id = known.id
+               AND batch.kind = 'file'
+               AND (SELECT sum(rows_taken) FROM row_batches WHERE record_id = known.id) <= 2000000
+             UNION ALL
+             SELECT 'sent', NULL, sum(rows_taken) FILTER (WHERE kind = 'file'), NULL
+             FROM row_batches
+             WHERE record_id = known.id
+             HAVING sum(rows_taken) > 2000000
+         ) AS one
+    WHERE known.id IN (
+        SELECT CASE
+            WHEN question = 'takeover' THEN (
+                SELECT max(id)
+                FROM row_records
+                WHERE destination_id::text = own.question_about AND query = own.query AND retired_at IS NULL
+            )
+            ELSE id
+        END
+        FROM row_records AS own
+        WHERE destination_id = destination
+          AND retired_at IS NULL
+          AND wait_of_record(own) = nullif(why_rows_wait(destination), 'purged')
+          AND record_returned_to(own) IS NULL
+    )
       AND count > 0
-    GROUP BY 1, 2, 3 ORDER BY 1, 2, 3
+    GROUP BY 1, 2, 3
+    ORDER BY 1, 2, 3
 $$;
-COMMENT ON FUNCTION rows_in_ledgers IS 'Counts and sums the rows that a destination would forget if its open question were answered with no.';
+COMMENT ON FUNCTION rows_in_ledgers IS
+    'Counts and sums the rows that a destination would forget if its open question were answered with no.';
 REVOKE ALL ON FUNCTION rows_in_ledgers FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION rows_in_ledgers TO waybill_api;

@@ -1,16 +1,26 @@
--- A run whose name the schedule's own last file has is left out. The chain does not move, so the next run has its period.
+-- A run whose name the schedule's own last file has is left out.
+-- The chain does not move, so the next run has its period.
 
-CREATE FUNCTION leave_out_run(of_chain uuid, own_version text, seen_since timestamptz, previous timestamptz, run timestamptz, why text, repeated text)
-RETURNS boolean
+CREATE FUNCTION leave_out_run(
+    of_chain uuid, own_version text, seen_since timestamptz, previous timestamptz, run timestamptz, why text,
+    repeated text
+) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    UPDATE schedules SET since = run, left_out = why, repeated_clash = coalesce(repeated_clash, repeated)
-    WHERE chain = of_chain AND since = seen_since AND last_occurrence = previous
-      AND EXISTS (SELECT FROM destination_versions
-                  WHERE destination_id = schedules.destination_id AND in_force_since IS NOT NULL AND digest = own_version);
+    UPDATE schedules
+    SET since = run, left_out = why, repeated_clash = coalesce(repeated_clash, repeated)
+    WHERE chain = of_chain
+      AND since = seen_since
+      AND last_occurrence = previous
+      AND EXISTS (
+          SELECT FROM destination_versions
+          WHERE destination_id = schedules.destination_id AND in_force_since IS NOT NULL AND digest = own_version
+      );
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION leave_out_run IS 'Makes a run no longer due, for hosts of every release. False if the schedule has moved, or the caller''s version is not in force.';
+COMMENT ON FUNCTION leave_out_run IS
+    'Makes a run no longer due, for hosts of every release. False if the schedule has moved, or the caller''s version '
+    'is not in force.';
 REVOKE ALL ON FUNCTION leave_out_run FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION leave_out_run TO waybill_recovery;
 
@@ -20,7 +30,8 @@ BEGIN
     WHERE destination_id = NEW.destination_id AND (left_out IS NOT NULL OR since > clock_timestamp());
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION forget_clashes IS 'Another version may name its files differently, so the runs that are still to come are judged again.';
+COMMENT ON FUNCTION forget_clashes IS
+    'Another version may name its files differently, so the runs that are still to come are judged again.';
 
 CREATE TRIGGER forget_clashes AFTER UPDATE OF in_force_since ON destination_versions FOR EACH ROW
     WHEN (OLD.in_force_since IS NULL AND NEW.in_force_since IS NOT NULL) EXECUTE FUNCTION forget_clashes();

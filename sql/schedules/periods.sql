@@ -5,9 +5,11 @@ BEGIN ATOMIC
     UPDATE schedules
     SET problem = CASE WHEN problem IS NULL THEN 'a run got no job, and its period is open' END
     WHERE destination_id = destination
-      AND (problem IS NOT NULL) <> EXISTS (SELECT FROM open_periods WHERE chain = schedules.chain AND closed_at IS NULL);
+      AND (problem IS NOT NULL)
+          <> EXISTS (SELECT FROM open_periods WHERE chain = schedules.chain AND closed_at IS NULL);
 END;
-COMMENT ON FUNCTION flag_open_periods IS 'Sets or clears schedules.problem, by which a schedule appears among the things that wait for a person.';
+COMMENT ON FUNCTION flag_open_periods IS
+    'Sets or clears schedules.problem, by which a schedule appears among the things that wait for a person.';
 REVOKE ALL ON FUNCTION flag_open_periods FROM PUBLIC;
 
 CREATE FUNCTION doubt_open_periods() RETURNS trigger
@@ -18,11 +20,16 @@ BEGIN
     UPDATE open_periods SET why = replace(why, doubt, '') || doubt WHERE chain = NEW.chain AND closed_at IS NULL;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION doubt_open_periods IS 'When a schedule is resumed after a restore, adds to its open periods that they may have been sent.';
+COMMENT ON FUNCTION doubt_open_periods IS
+    'When a schedule is resumed after a restore, adds to its open periods that they may have been sent.';
 
-CREATE TRIGGER doubt_open_periods AFTER UPDATE OF known_system, known_timeline ON schedules FOR EACH ROW
-    WHEN ((NEW.known_system, NEW.known_timeline) <> (OLD.known_system, OLD.known_timeline) AND OLD.known_system <> 0 AND NEW.known_system <> 0)
-    EXECUTE FUNCTION doubt_open_periods();
+CREATE TRIGGER doubt_open_periods AFTER UPDATE OF known_system, known_timeline ON schedules
+FOR EACH ROW WHEN (
+    (NEW.known_system, NEW.known_timeline) <> (OLD.known_system, OLD.known_timeline)
+    AND OLD.known_system <> 0
+    AND NEW.known_system <> 0
+)
+EXECUTE FUNCTION doubt_open_periods();
 
 CREATE FUNCTION close_period(period bigint, person text, job uuid, key text, parameters jsonb) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -36,8 +43,12 @@ BEGIN
     END IF;
     IF job IS NOT NULL THEN
         -- The period may have been sent in the time that a restore has lost.
-        IF installation_is_held() OR EXISTS (
-                SELECT FROM schedules WHERE chain = left_open.chain AND NOT history_is_known(NULL, known_system, known_timeline, true)) THEN
+        IF installation_is_held()
+           OR EXISTS (
+               SELECT FROM schedules
+               WHERE chain = left_open.chain AND NOT history_is_known(NULL, known_system, known_timeline, true)
+           )
+        THEN
             RETURN 'Held';
         END IF;
         IF NOT create_period_job(left_open.destination_id, left_open.chain,
@@ -50,6 +61,7 @@ BEGIN
     PERFORM flag_open_periods(left_open.destination_id);
     RETURN 'Closed';
 END $$;
-COMMENT ON FUNCTION close_period IS 'Records a person''s decision about an open period: it gets this job, or none if the job is null.';
+COMMENT ON FUNCTION close_period IS
+    'Records a person''s decision about an open period: it gets this job, or none if the job is null.';
 REVOKE ALL ON FUNCTION close_period FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION close_period TO waybill_api;

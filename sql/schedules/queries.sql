@@ -1,20 +1,34 @@
 -- A scheduled job runs the query that it was made for, unless a person approves another.
 
-CREATE FUNCTION awaits_query_approval(bound scheduled_jobs) RETURNS boolean LANGUAGE sql STABLE
-RETURN EXISTS (SELECT FROM export_jobs WHERE id = (bound).job_id AND destination_id = (bound).destination_id AND status = 'Queued')
-   AND EXISTS (SELECT FROM destination_versions
-               WHERE destination_id = (bound).destination_id AND in_force_since IS NOT NULL AND query_digest IS DISTINCT FROM (bound).query_digest)
-   -- A job that sends a kept file runs no query.
-   AND NOT EXISTS (SELECT FROM kept_files WHERE job_id = (bound).job_id AND is_fixed);
-COMMENT ON FUNCTION awaits_query_approval IS 'True if a scheduled job is queued, and was created for other queries than those in force.';
+CREATE FUNCTION awaits_query_approval(bound scheduled_jobs) RETURNS boolean
+LANGUAGE sql STABLE
+RETURN EXISTS (
+    SELECT FROM export_jobs WHERE id = (bound).job_id AND destination_id = (bound).destination_id AND status = 'Queued'
+)
+AND EXISTS (
+    SELECT FROM destination_versions
+    WHERE destination_id = (bound).destination_id
+      AND in_force_since IS NOT NULL
+      AND query_digest IS DISTINCT FROM (bound).query_digest
+)
+-- A job that sends a kept file runs no query.
+AND NOT EXISTS (SELECT FROM kept_files WHERE job_id = (bound).job_id AND is_fixed);
+COMMENT ON FUNCTION awaits_query_approval IS
+    'True if a scheduled job is queued, and was created for other queries than those in force.';
 
-CREATE FUNCTION corrected_queries(of_chain uuid) RETURNS text LANGUAGE sql STABLE
-    RETURN (SELECT in_force.query_digest
-            FROM schedules AS schedule
-            JOIN destinations AS destination ON destination.id = schedule.destination_id
-            JOIN destination_versions AS in_force ON in_force.destination_id = destination.id AND in_force.in_force_since IS NOT NULL
-            WHERE schedule.chain = of_chain AND in_force.revision = destination.revision);
-COMMENT ON FUNCTION corrected_queries IS 'The queries for a job that a person creates for an earlier period: those in force, or null if the schedule was removed or the revision rolled back.';
+CREATE FUNCTION corrected_queries(of_chain uuid) RETURNS text
+LANGUAGE sql STABLE
+RETURN (
+    SELECT in_force.query_digest
+    FROM schedules AS schedule
+    JOIN destinations AS destination ON destination.id = schedule.destination_id
+    JOIN destination_versions AS in_force
+        ON in_force.destination_id = destination.id AND in_force.in_force_since IS NOT NULL
+    WHERE schedule.chain = of_chain AND in_force.revision = destination.revision
+);
+COMMENT ON FUNCTION corrected_queries IS
+    'The queries for a job that a person creates for an earlier period: those in force, or null if the schedule was '
+    'removed or the revision rolled back.';
 
 CREATE FUNCTION approve_queries(jobs uuid[]) RETURNS SETOF uuid
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -32,7 +46,8 @@ BEGIN
         RETURN NEXT job;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION approve_queries IS 'Lets those of these jobs that wait for it run with the queries in force, and returns them.';
+COMMENT ON FUNCTION approve_queries IS
+    'Lets those of these jobs that wait for it run with the queries in force, and returns them.';
 REVOKE ALL ON FUNCTION approve_queries FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION approve_queries TO waybill_api;
 
@@ -41,13 +56,17 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 BEGIN
     INSERT INTO scheduled_jobs (job_id, destination_id, chain, scope_keys, query_digest)
     SELECT NEW.id, earlier.destination_id, earlier.chain, earlier.scope_keys,
-           coalesce(CASE WHEN NEW.standing_order_id IS NULL THEN corrected_queries(earlier.chain) END, earlier.query_digest)
-    FROM export_jobs AS job JOIN scheduled_jobs AS earlier ON earlier.job_id = job.id
+           coalesce(
+               CASE WHEN NEW.standing_order_id IS NULL THEN corrected_queries(earlier.chain) END, earlier.query_digest
+           )
+    FROM export_jobs AS job
+    JOIN scheduled_jobs AS earlier ON earlier.job_id = job.id
     WHERE job.tenant_id = NEW.tenant_id AND job.delivery_key = NEW.delivery_key
     ORDER BY job.created_at DESC LIMIT 1;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION bind_replacement_to_queries IS 'Gives the replacement of a scheduled job its queries. A standing order repeats those of the job before it.';
+COMMENT ON FUNCTION bind_replacement_to_queries IS
+    'Gives the replacement of a scheduled job its queries. A standing order repeats those of the job before it.';
 
 CREATE TRIGGER bind_replacement_to_queries AFTER INSERT ON export_jobs
     FOR EACH ROW WHEN (NEW.replaces_job_id IS NOT NULL) EXECUTE FUNCTION bind_replacement_to_queries();

@@ -1,17 +1,26 @@
 -- Each run of a schedule makes one job or one open period, however many hosts try it.
 
 CREATE FUNCTION has_same_times(before jsonb, after jsonb) RETURNS boolean
-    LANGUAGE sql IMMUTABLE
-    RETURN coalesce(
-        before -> 'cron' = after -> 'cron' AND before -> 'time_zone' = after -> 'time_zone'
+LANGUAGE sql IMMUTABLE
+RETURN coalesce(
+    before -> 'cron' = after -> 'cron'
+        AND before -> 'time_zone' = after -> 'time_zone'
         AND coalesce(before ->> 'on_day_off', 'skip') = coalesce(after ->> 'on_day_off', 'skip')
-        AND (after ->> 'on_day_off' IN ('before', 'after')
-             OR (after -> 'days_off' @> (before -> 'days_off')
-                 AND (after ->> 'on_day_off' = 'run'
-                      OR coalesce(after #> '{calendar,days_off}', '[]') @> coalesce(before #> '{calendar,days_off}', '[]')))),
-        false);
+        AND (
+            after ->> 'on_day_off' IN ('before', 'after')
+            OR (
+                after -> 'days_off' @> (before -> 'days_off')
+                AND (
+                    after ->> 'on_day_off' = 'run'
+                    OR coalesce(after #> '{calendar,days_off}', '[]') @> coalesce(before #> '{calendar,days_off}', '[]')
+                )
+            )
+        ),
+    false
+);
 COMMENT ON FUNCTION has_same_times IS
-    'True if the second definition of a schedule has no run that the first one lacks. A run that other days off move elsewhere is still the same run, so it is made up for if its new time has passed.';
+    'True if the second definition of a schedule has no run that the first one lacks. A run that other days off move '
+    'elsewhere is still the same run, so it is made up for if its new time has passed.';
 
 CREATE FUNCTION follow_schedules(destination uuid, definitions jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -28,13 +37,18 @@ BEGIN
     WITH gone AS (
         DELETE FROM schedules AS known
         WHERE destination_id = destination
-          AND NOT EXISTS (SELECT FROM jsonb_array_elements(definitions) AS one
-                          WHERE one ->> 'name' = known.name AND one -> 'scope' IS NOT DISTINCT FROM known.definition -> 'scope')
-        RETURNING *)
-    INSERT INTO removed_schedules (chain, destination_id, name, definition, since, last_occurrence, began_at, earliest_start,
-                                   known_system, known_timeline, first_start)
-    SELECT chain, destination_id, name, definition, since, last_occurrence, began_at, earliest_start, known_system, known_timeline,
-           first_start
+          AND NOT EXISTS (
+              SELECT FROM jsonb_array_elements(definitions) AS one
+              WHERE one ->> 'name' = known.name AND one -> 'scope' IS NOT DISTINCT FROM known.definition -> 'scope'
+          )
+        RETURNING *
+    )
+    INSERT INTO removed_schedules (
+        chain, destination_id, name, definition, since, last_occurrence, began_at, earliest_start, known_system,
+        known_timeline, first_start
+    )
+    SELECT chain, destination_id, name, definition, since, last_occurrence, began_at, earliest_start, known_system,
+           known_timeline, first_start
     FROM gone;
 
     FOR wanted IN
@@ -42,30 +56,42 @@ BEGIN
             SELECT one, one ->> 'name' AS name, known.chain IS NULL AS is_new,
                    known.last_occurrence IS NULL OR NOT has_same_times(known.definition, one) AS may_absorb
             FROM jsonb_array_elements(definitions) AS one
-            LEFT JOIN schedules AS known ON known.destination_id = destination AND known.name = one ->> 'name'),
+            LEFT JOIN schedules AS known ON known.destination_id = destination AND known.name = one ->> 'name'
+        ),
         -- The scope says which data a chain is about, so it counts before the name. A schedule that stays absorbs a
         -- chain only if it has not run yet, or if its times change in the same edit, as when two are joined into one.
         heirs AS (
             SELECT DISTINCT ON (removed.chain) removed.chain, listed.name, same_scope
             FROM removed_schedules AS removed, listed,
-                 LATERAL (SELECT one -> 'scope' IS NOT DISTINCT FROM removed.definition -> 'scope' AS same_scope) AS compared
+                 LATERAL (
+                     SELECT one -> 'scope' IS NOT DISTINCT FROM removed.definition -> 'scope' AS same_scope
+                 ) AS compared
             WHERE removed.destination_id = destination
-              AND CASE WHEN is_new THEN same_scope OR listed.name = removed.name
-                       ELSE same_scope AND may_absorb AND removed.removed_at = this_transaction END
+              AND CASE
+                  WHEN is_new THEN same_scope OR listed.name = removed.name
+                  ELSE same_scope AND may_absorb AND removed.removed_at = this_transaction
+              END
             ORDER BY removed.chain, same_scope DESC, listed.name = removed.name DESC,
-                     has_same_times(removed.definition, one) DESC, is_new DESC, listed.name)
+                     has_same_times(removed.definition, one) DESC, is_new DESC, listed.name
+        )
         SELECT one, name, is_new,
-               coalesce((SELECT array_agg(chain) FROM heirs WHERE heirs.name = listed.name AND same_scope),
-                        (SELECT array_agg(chain) FROM heirs WHERE heirs.name = listed.name)) AS continues
+               coalesce(
+                   (SELECT array_agg(chain) FROM heirs WHERE heirs.name = listed.name AND same_scope),
+                   (SELECT array_agg(chain) FROM heirs WHERE heirs.name = listed.name)
+               ) AS continues
         FROM listed
     LOOP
         -- The backup may be older than the schedule, so what appears during a hold is not known either.
         INSERT INTO schedules AS known (destination_id, name, definition, known_system, known_timeline)
-        SELECT destination, wanted.name, wanted.one, CASE WHEN may_have_forgotten_rules(destination) THEN 0 ELSE system END, timeline
+        SELECT destination, wanted.name, wanted.one,
+               CASE WHEN may_have_forgotten_rules(destination) THEN 0 ELSE system END, timeline
         FROM database_history()
         ON CONFLICT (destination_id, name) DO UPDATE
         SET definition = excluded.definition,
-            since = CASE WHEN has_same_times(known.definition, excluded.definition) THEN known.since ELSE excluded.since END;
+            since = CASE
+                WHEN has_same_times(known.definition, excluded.definition) THEN known.since
+                ELSE excluded.since
+            END;
 
         -- The chain that has come farthest is the last in this loop, and gives a new schedule its identity.
         FOR former IN
@@ -74,22 +100,36 @@ BEGIN
             -- Two chains that become one need not have touched. The time between them is in no file.
             INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
             SELECT destination, former.chain, gap.period_start, gap.period_end, coalesce(wanted.one -> 'scope', '{}'),
-                   (SELECT query_digest FROM destination_versions WHERE destination_id = destination AND in_force_since IS NOT NULL),
-                   format('it lies between the periods of the schedule %s and those of a schedule that was joined with it', former.name)
+                   (
+                       SELECT query_digest
+                       FROM destination_versions
+                       WHERE destination_id = destination AND in_force_since IS NOT NULL
+                   ),
+                   format(
+                       'it lies between the periods of the schedule %s and those of a schedule that was joined with it',
+                       former.name
+                   )
             FROM schedules AS heir,
-                 LATERAL (VALUES (former.last_occurrence, heir.first_start), (heir.last_occurrence, former.first_start))
-                     AS gap (period_start, period_end)
+                 LATERAL (
+                     VALUES (former.last_occurrence, heir.first_start), (heir.last_occurrence, former.first_start)
+                 ) AS gap (period_start, period_end)
             WHERE heir.destination_id = destination AND heir.name = wanted.name AND gap.period_start < gap.period_end;
             UPDATE schedules AS heir
             SET first_start = least(heir.first_start, former.first_start),
-                returned_at = CASE WHEN former.removed_at <> this_transaction THEN this_transaction ELSE heir.returned_at END,
+                returned_at = CASE
+                    WHEN former.removed_at <> this_transaction THEN this_transaction
+                    ELSE heir.returned_at
+                END,
                 chain = CASE WHEN wanted.is_new THEN former.chain ELSE heir.chain END,
                 last_occurrence = greatest(heir.last_occurrence, former.last_occurrence),
                 earliest_start = greatest(heir.earliest_start, former.earliest_start),
                 began_at = CASE WHEN former.closed THEN heir.began_at ELSE least(heir.began_at, former.began_at) END,
                 -- A schedule that is only renamed still makes up for each run that is due.
-                since = CASE WHEN former.removed_at = this_transaction AND has_same_times(former.definition, wanted.one)
-                             THEN former.since ELSE heir.since END
+                since = CASE
+                    WHEN former.removed_at = this_transaction AND has_same_times(former.definition, wanted.one)
+                        THEN former.since
+                    ELSE heir.since
+                END
             WHERE destination_id = destination AND name = wanted.name;
             -- A position that a restore has put in doubt stays in doubt.
             UPDATE schedules SET known_system = former.known_system, known_timeline = former.known_timeline
@@ -98,13 +138,19 @@ BEGIN
         END LOOP;
         IF wanted.continues IS NOT NULL THEN
             DELETE FROM removed_schedules WHERE chain = ANY (wanted.continues);
-            UPDATE open_periods SET chain = heir.chain FROM schedules AS heir
-            WHERE open_periods.chain = ANY (wanted.continues) AND heir.destination_id = destination AND heir.name = wanted.name;
+            UPDATE open_periods
+            SET chain = heir.chain
+            FROM schedules AS heir
+            WHERE open_periods.chain = ANY (wanted.continues)
+              AND heir.destination_id = destination
+              AND heir.name = wanted.name;
             PERFORM flag_open_periods(destination);
         END IF;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION follow_schedules IS 'Makes these the schedules of a destination. Each continues the chain of periods that it has or inherits. A retired destination gets them when it is resumed.';
+COMMENT ON FUNCTION follow_schedules IS
+    'Makes these the schedules of a destination. Each continues the chain of periods that it has or inherits. A '
+    'retired destination gets them when it is resumed.';
 REVOKE ALL ON FUNCTION follow_schedules FROM PUBLIC;
 
 CREATE FUNCTION create_period_job(
@@ -119,8 +165,10 @@ BEGIN
     IF NOT FOUND THEN
         RETURN false;
     END IF;
-    INSERT INTO export_jobs (id, tenant_id, status, version, destination_id, scope, delivery_key, created_by, occurrence,
-                             woken_at, known_system, known_timeline)
+    INSERT INTO export_jobs (
+        id, tenant_id, status, version, destination_id, scope, delivery_key, created_by, occurrence, woken_at,
+        known_system, known_timeline
+    )
     SELECT job, tenant, 'Queued', 1, destination, parameters, key, creator, due, clock_timestamp(), system, timeline
     FROM database_history();
     INSERT INTO scheduled_jobs (job_id, destination_id, chain, scope_keys, query_digest)
@@ -145,11 +193,19 @@ BEGIN
     -- Of all hosts that found it due, and whose bundle has this schedule and the queries in force, one moves it on.
     UPDATE schedules
     SET last_occurrence = due,
-        first_start = coalesce(first_start, CASE WHEN previous IS NULL THEN (parameters ->> 'period_start')::timestamptz END, '-infinity')
-    WHERE destination_id = destination AND name = own_definition ->> 'name' AND definition = own_definition
-      AND last_occurrence IS NOT DISTINCT FROM previous AND due > greatest(since, last_occurrence) AND due <= clock_timestamp()
-      AND EXISTS (SELECT FROM destination_versions
-                  WHERE destination_id = destination AND in_force_since IS NOT NULL AND query_digest = own_queries)
+        first_start = coalesce(
+            first_start, CASE WHEN previous IS NULL THEN (parameters ->> 'period_start')::timestamptz END, '-infinity'
+        )
+    WHERE destination_id = destination
+      AND name = own_definition ->> 'name'
+      AND definition = own_definition
+      AND last_occurrence IS NOT DISTINCT FROM previous
+      AND due > greatest(since, last_occurrence)
+      AND due <= clock_timestamp()
+      AND EXISTS (
+          SELECT FROM destination_versions
+          WHERE destination_id = destination AND in_force_since IS NOT NULL AND query_digest = own_queries
+      )
       AND history_is_known(NULL, known_system, known_timeline, true)
     RETURNING * INTO schedule;
     moved_on := FOUND;
@@ -172,7 +228,8 @@ BEGIN
         'why', format('The schedule %s made no job for the period from %s to %s, because %s.',
                       schedule.name, parameters ->> 'period_start', parameters ->> 'period_end', left_open)));
 END $$;
-COMMENT ON FUNCTION create_occurrence IS 'Moves a schedule on by one run, which gets either its job or a row in open_periods.';
+COMMENT ON FUNCTION create_occurrence IS
+    'Moves a schedule on by one run, which gets either its job or a row in open_periods.';
 REVOKE ALL ON FUNCTION create_occurrence FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION create_occurrence TO waybill_recovery;
 
@@ -200,16 +257,21 @@ BEGIN
     END IF;
     SELECT query_digest INTO queries FROM destination_versions
     WHERE destination_id = schedule.destination_id AND in_force_since IS NOT NULL;
-    IF NOT create_period_job(schedule.destination_id, of_chain, queries, period_end, person, job, key, parameters, NULL, NULL) THEN
+    IF NOT create_period_job(
+        schedule.destination_id, of_chain, queries, period_end, person, job, key, parameters, NULL, NULL
+    ) THEN
         RETURN 'KeyTaken';
     END IF;
     UPDATE schedules
     SET last_occurrence = period_end,
-        first_start = coalesce(first_start, CASE WHEN previous IS NULL THEN (parameters ->> 'period_start')::timestamptz END, '-infinity')
+        first_start = coalesce(
+            first_start, CASE WHEN previous IS NULL THEN (parameters ->> 'period_start')::timestamptz END, '-infinity'
+        )
     WHERE chain = of_chain;
     RETURN 'Created';
 END $$;
-COMMENT ON FUNCTION run_schedule_now IS 'Ends a schedule''s current period early and creates its job, so that the next run starts where this one ends.';
+COMMENT ON FUNCTION run_schedule_now IS
+    'Ends a schedule''s current period early and creates its job, so that the next run starts where this one ends.';
 REVOKE ALL ON FUNCTION run_schedule_now FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION run_schedule_now TO waybill_api;
 
@@ -221,6 +283,7 @@ BEGIN
     WHERE chain = of_chain AND NOT closed;
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION close_removed_schedule IS 'Records that the time since the last period of a removed schedule needs no file.';
+COMMENT ON FUNCTION close_removed_schedule IS
+    'Records that the time since the last period of a removed schedule needs no file.';
 REVOKE ALL ON FUNCTION close_removed_schedule FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION close_removed_schedule TO waybill_api;

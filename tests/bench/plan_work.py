@@ -27,7 +27,19 @@ MARK = "a step of the check of plans ends"
 NEXT_MESSAGE = re.compile(r"\n(?!\t)")
 # The tables that have a line for each row of a file or an answer.
 LARGE_TABLE = re.compile("(?:row_entries|row_debts|row_amounts|row_labels|answer_rows|answer_notices)")
-SOURCES = ("rows/*.sql", "answers/*.sql", "pieces/*.sql", "restores/journal_entries.sql")
+SOURCES = (
+    "answers/*.sql",
+    "ledger/*.sql",
+    "pieces/*.sql",
+    "restores/journal_entries.sql",
+    "retention/answers.sql",
+    "retention/rows.sql",
+    "rows/*.sql",
+    "sets/pieces.sql",
+    "states/rows.sql",
+    "triggers/contradictions.sql",
+    "verdicts/*.sql",
+)
 
 
 class Statement(NamedTuple):

@@ -42,7 +42,7 @@ reconciler = {{ every_seconds = 1, first_wait_seconds = 3600 }}
 """
 # The functions that the scenario need not reach, or not wholly, by the reason.
 EXEMPT = {
-    "They run only after a restore.": "compare_with_earlier_files journaled_rows unrecorded_deliveries",
+    "They run only after a restore.": "compare_with_earlier_files journaled_rows",
     "They are about the results of an API, and read no rows.": """add_result await_unread_results keep_reply_fields
         commit_replies next_awaited_result part_for_own_job result_name""",
     "They follow a change of a partner's settings, and read no rows.": """add_earlier_quotes answer_question

@@ -8,7 +8,7 @@
 //! `WAYBILL_SQL_COVERAGE` set to that directory.
 //!
 //! A function is named by its place, as in `--only sql/rows`, and is replaced in the database of each test. The tests in
-//! `functions::` that have the name of its folder are asked first, and then, without `--near`, those of single statements.
+//! `functions::` are asked first, and then, without `--near`, those of single statements.
 
 #![expect(clippy::print_stdout, reason = "its output is for people")]
 
@@ -91,9 +91,9 @@ async fn main() -> anyhow::Result<()> {
     let mut coverage = if has_statements { coverage(repository, &folder.join("coverage"))? } else { BTreeMap::new() };
     let all_tests = suite.tests()?;
     for function in mutations.iter().filter(|mutation| mutation.original.is_none()) {
-        let module = format!("functions::{}::", function.statement.split('/').nth(1).unwrap_or_default());
-        let others = all_tests.iter().filter(|test| !near && is_near(test) && !test.starts_with(&module));
-        let tests = all_tests.iter().filter(|test| test.starts_with(&module)).chain(others);
+        let module = "functions::";
+        let others = all_tests.iter().filter(|test| !near && is_near(test) && !test.starts_with(module));
+        let tests = all_tests.iter().filter(|test| test.starts_with(module)).chain(others);
         coverage.insert(function.statement.clone(), tests.cloned().collect());
     }
     let mut report = Report::open(folder.join("mutants.json"))?;

@@ -1,5 +1,6 @@
 """Compares the source files in sql/ with a migrated database.
 
+    sql_sources.py check           fails if sql/ breaks the layers of ARCHITECTURE.md, or has a line that is too long
     sql_sources.py discard         removes the unreleased generated migration, and fails if a released migration was edited
     sql_sources.py migration URL   writes what differs as the last migration, and applies it
     sql_sources.py apply URL       only applies what differs; the tests do this to their template
@@ -24,8 +25,11 @@ RELEASED_SCHEMA = 107
 IS_ROLLING_UPGRADE = False
 # A generated migration is recognized by this line.
 HEAD = "-- `make prepare` generated this migration from sql/. Edit the files there.\n"
-# Quoted bodies may call each other in circles. tests/prepare.sh checks them once all exist.
+# A quoted body may call a function that is created later. tests/prepare.sh checks them once all exist.
 UNCHECKED = "SET LOCAL check_function_bodies = off;\n"
+MAX_COLUMNS = 120
+# The head of the table in ARCHITECTURE.md that orders the folders.
+LAYERS = "| layer | folders, highest first | subject |\n"
 
 TOKEN = re.compile(r"--[^\n]*|'[^']*'|(\$\w*\$).*?\1|BEGIN ATOMIC.*?^END|;", re.DOTALL | re.MULTILINE)
 LEADING_COMMENTS = re.compile(r"\A(?:\s|--[^\n]*)*")
@@ -88,6 +92,11 @@ def statements(file: Path) -> list[str]:
     return found
 
 
+def names_in(code: str) -> set[str]:
+    """Returns each word as the name of the source that it would refer to."""
+    return {f"{'FUNCTION' if call else 'VIEW'} {word}" for word, call in re.findall(r"(\w+)(\()?", code)}
+
+
 def read_sources() -> list[Source]:
     """Returns all sources, each after those that PostgreSQL needs in order to create it."""
     sources: dict[str, Source] = {}
@@ -110,9 +119,35 @@ def read_sources() -> list[Source]:
     needs = {}
     for name, source in sources.items():
         unquoted = TOKEN.sub(lambda token: token[0] if token[0].startswith("BEGIN") else " ", source.statements[0])
-        named = {f"{'FUNCTION' if call else 'VIEW'} {word}" for word, call in re.findall(r"(\w+)(\()?", unquoted)}
-        needs[name] = sorted(named & sources.keys() - {name})
+        needs[name] = sorted(names_in(unquoted) & sources.keys() - {name})
     return [sources[name] for name in TopologicalSorter(needs).static_order()]
+
+
+def layer_errors() -> list[str]:
+    table = (REPOSITORY / "ARCHITECTURE.md").read_text().partition(LAYERS)[2].partition("\n\n")[0]
+    order = [REPOSITORY / "sql" / name for name in re.findall(r"`sql/(\w+)/`", table)]
+    sources = {source.name: source for source in read_sources()}
+    folders = {source.file.parent for source in sources.values()}
+    errors = [f"{folder}: list it once in the layers of ARCHITECTURE.md" for folder in folders if order.count(folder) != 1]
+    errors += [f"{folder}: ARCHITECTURE.md lists it, but it has no sources" for folder in order if folder not in folders]
+    if errors:
+        return sorted(errors)
+    for caller in sources.values():
+        code = re.sub(r"--[^\n]*|'[^']*'", " ", caller.statements[0])
+        for name in names_in(code) & sources.keys():
+            folder = sources[name].file.parent
+            if order.index(folder) < order.index(caller.file.parent):
+                errors.append(f"{caller.file}: {caller.name} uses {name}, but {folder.name}/ is higher in ARCHITECTURE.md")
+    return sorted(errors)
+
+
+def long_lines() -> list[str]:
+    return [
+        f"{file}:{number}: the line has more than {MAX_COLUMNS} columns"
+        for file in sorted((REPOSITORY / "sql").rglob("*.sql"))
+        for number, line in enumerate(file.read_text(encoding="utf-8-sig").splitlines(), 1)
+        if len(line) > MAX_COLUMNS
+    ]
 
 
 def run(url: str, script: str, end: str) -> list[str]:
@@ -213,6 +248,9 @@ def write_migration(url: str) -> None:
 
 def main() -> None:
     match sys.argv[1:]:
+        case ["check"]:
+            if errors := layer_errors() + long_lines():
+                sys.exit("\n".join(errors))
         case ["discard"]:
             discard_generated()
         case ["migration", url]:

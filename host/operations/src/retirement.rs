@@ -1,4 +1,4 @@
-//! Says what a retirement leaves unfinished, and refuses new jobs in words. The rules are in `sql/destinations/retirement.sql`.
+//! Says what a retirement leaves unfinished, and refuses new jobs in words. The rules are in `sql/settings/retirement.sql`.
 
 use uuid::Uuid;
 use waybill_store::retirements::{self, StillOwed};

@@ -1,5 +1,4 @@
-//! The functions of `sql/`, called as a host calls them, without a host. `make mutants-sql` asks the module that has the name
-//! of a function's folder.
+//! The functions of `sql/`, called as a host calls them, without a host. `make mutants-sql` asks these first.
 
 mod answers;
 mod files;

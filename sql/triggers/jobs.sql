@@ -1,6 +1,7 @@
 -- What the other subjects check before a job changes, and what they do afterwards.
 --
--- These two triggers choose among them, because PostgreSQL parses and plans the WHEN of every trigger anew for each statement.
+-- These two triggers choose among them, because PostgreSQL parses and plans the WHEN of every trigger anew for each
+-- statement.
 
 CREATE FUNCTION guard_delivery() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -10,16 +11,21 @@ BEGIN
         PERFORM guard_rows(NEW);
     END IF;
     IF (NEW.status = 'Failed' AND OLD.status IN ('Completed', 'OutcomeUnknown'))
-       OR (NEW.replaces_job_id IS NOT NULL AND OLD.publish_intended_at IS NULL AND NEW.publish_intended_at IS NOT NULL) THEN
+       OR (NEW.replaces_job_id IS NOT NULL AND OLD.publish_intended_at IS NULL AND NEW.publish_intended_at IS NOT NULL)
+    THEN
         IF is_partly_accepted(NEW) THEN
             RETURN NULL;
         END IF;
     END IF;
     RETURN NEW;
 END $$;
-COMMENT ON FUNCTION guard_delivery IS 'Refuses cutoff 2 for a file that must not leave, and skips a change by which the partner would get accepted rows again.';
+COMMENT ON FUNCTION guard_delivery IS
+    'Refuses cutoff 2 for a file that must not leave, and skips a change by which the partner would get accepted rows '
+    'again.';
 
-CREATE TRIGGER guard_delivery BEFORE UPDATE OF status, publish_intended_at ON export_jobs FOR EACH ROW EXECUTE FUNCTION guard_delivery();
+CREATE TRIGGER guard_delivery BEFORE UPDATE OF status, publish_intended_at ON export_jobs
+FOR EACH ROW
+EXECUTE FUNCTION guard_delivery();
 
 CREATE FUNCTION follow_job() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -45,11 +51,15 @@ BEGIN
     END IF;
     IF OLD.status = 'Running' AND NEW.status = 'Delivering' THEN
         PERFORM quote_job(NEW);
-    ELSIF has_new_status AND (OLD.status IN ('Completed', 'Failed', 'OutcomeUnknown') OR NEW.failure_reason = 'OriginalDelivered') THEN
+    ELSIF has_new_status
+       AND (OLD.status IN ('Completed', 'Failed', 'OutcomeUnknown') OR NEW.failure_reason = 'OriginalDelivered')
+    THEN
         PERFORM reopen_rows(NEW.tenant_id, NEW.destination_id, NEW.delivery_key);
     END IF;
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION follow_job IS 'Does what follows from a job''s new status, or from an edit.';
 
-CREATE TRIGGER follow_job AFTER UPDATE OF status, version, destination_id ON export_jobs FOR EACH ROW EXECUTE FUNCTION follow_job();
+CREATE TRIGGER follow_job AFTER UPDATE OF status, version, destination_id ON export_jobs
+FOR EACH ROW
+EXECUTE FUNCTION follow_job();

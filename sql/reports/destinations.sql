@@ -53,32 +53,60 @@ REVOKE ALL ON FUNCTION rows_awaiting_file FROM PUBLIC;
 CREATE FUNCTION condition_facts(tenants uuid[], wanted uuid[]) RETURNS SETOF jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
 DECLARE
-    has_several_tenants boolean := (SELECT count(DISTINCT coalesce(tenant_name, tenant_id::text)) > 1 FROM destinations);
-    can_balance boolean := NOT installation_is_held() AND EXISTS (
-        SELECT FROM hosts
-        WHERE 'worker' = ANY (roles) AND stopped_at IS NULL AND seen_at > statement_timestamp() - interval '30 seconds');
+    has_several_tenants boolean := (
+        SELECT count(DISTINCT coalesce(tenant_name, tenant_id::text)) > 1 FROM destinations
+    );
+    can_balance boolean := NOT installation_is_held()
+        AND EXISTS (
+            SELECT FROM hosts
+            WHERE 'worker' = ANY (roles)
+              AND stopped_at IS NULL
+              AND seen_at > statement_timestamp() - interval '30 seconds'
+        );
 BEGIN
     RETURN QUERY
     SELECT jsonb_build_object(
-        'id', id, 'name', name, 'tenant', tenant_id, 'now', statement_timestamp(),
+        'id', id,
+        'name', name,
+        'tenant', tenant_id,
+        'now', statement_timestamp(),
         'tenant_name', CASE WHEN has_several_tenants THEN coalesce(tenant_name, tenant_id::text) END,
-        'is_enabled', enabled, 'is_retired', NOT enabled AND is_retired(id),
-        'job_due_since', (SELECT min(greatest(created_at, not_before)) FROM export_jobs
-                          WHERE NOT enabled AND destination_id = one.id AND status = 'Queued'),
+        'is_enabled', enabled,
+        'is_retired', NOT enabled AND is_retired(id),
+        'job_due_since', (
+            SELECT min(greatest(created_at, not_before))
+            FROM export_jobs
+            WHERE NOT enabled AND destination_id = one.id AND status = 'Queued'
+        ),
         'expected', (SELECT definition FROM expected_files WHERE destination_id = one.id),
         'owed', CASE WHEN rules ? 'rows' THEN rows_awaiting_file(id) ELSE '[]' END,
         'balance', (
             SELECT jsonb_build_object(
-                'why_incomplete', why_incomplete, 'can_start', can_balance AND why_rows_wait(one.id) IS NULL,
-                'awaited_since', coalesce(ended_at, greatest(first.began_at, (
-                    SELECT max(in_force_since) FROM destination_versions WHERE destination_id = one.id))))
+                'why_incomplete', why_incomplete,
+                'can_start', can_balance AND why_rows_wait(one.id) IS NULL,
+                'awaited_since', coalesce(
+                    ended_at,
+                    greatest(
+                        first.began_at,
+                        (SELECT max(in_force_since) FROM destination_versions WHERE destination_id = one.id)
+                    )
+                )
+            )
             FROM row_records AS known
-            CROSS JOIN LATERAL (SELECT began_at FROM row_batches WHERE record_id = known.id ORDER BY id LIMIT 1) AS first
+            CROSS JOIN LATERAL (
+                SELECT began_at FROM row_batches WHERE record_id = known.id ORDER BY id LIMIT 1
+            ) AS first
             LEFT JOIN row_balances USING (destination_id)
-            WHERE destination_id = one.id AND retired_at IS NULL AND send <> 'all' AND rules -> 'rows' ? 'balance_seconds'
-            ORDER BY first.began_at LIMIT 1),
-        'unanswered', CASE WHEN rules ? 'answers' THEN long_unanswered_files(id) ELSE '{}' END)
-    FROM destinations AS one WHERE coalesce(tenant_id = ANY (tenants), true) AND coalesce(id = ANY (wanted), true)
+            WHERE destination_id = one.id
+              AND retired_at IS NULL
+              AND send <> 'all'
+              AND rules -> 'rows' ? 'balance_seconds'
+            ORDER BY first.began_at LIMIT 1
+        ),
+        'unanswered', CASE WHEN rules ? 'answers' THEN long_unanswered_files(id) ELSE '{}' END
+    )
+    FROM destinations AS one
+    WHERE coalesce(tenant_id = ANY (tenants), true) AND coalesce(id = ANY (wanted), true)
     ORDER BY name, id;
 END $$;
 COMMENT ON FUNCTION condition_facts IS 'The facts about each of these destinations. A null array stands for all.';

@@ -1,52 +1,92 @@
 -- A row is withheld for as long as a file that carries it may arrive or may have arrived.
 
-CREATE FUNCTION carriers_of(batch row_batches) RETURNS TABLE (job export_jobs, positions int4multirange) LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION carriers_of(batch row_batches) RETURNS TABLE (job export_jobs, positions int4multirange)
+LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
     SELECT (SELECT one FROM public.export_jobs AS one WHERE id = kept.job_id), file.positions
-    FROM public.row_files AS file JOIN public.kept_files AS kept ON kept.upload_id = file.upload_id AND kept.is_fixed
+    FROM public.row_files AS file
+    JOIN public.kept_files AS kept ON kept.upload_id = file.upload_id AND kept.is_fixed
     WHERE file.batch_id = batch.id
     UNION ALL
-    SELECT one, '{[0,)}' FROM public.export_jobs AS one
-    WHERE id = batch.job_id AND attempt_id = batch.attempt_id AND NOT EXISTS (SELECT FROM public.kept_files WHERE job_id = one.id AND is_fixed);
+    SELECT one, '{[0,)}'
+    FROM public.export_jobs AS one
+    WHERE id = batch.job_id
+      AND attempt_id = batch.attempt_id
+      AND NOT EXISTS (SELECT FROM public.kept_files WHERE job_id = one.id AND is_fixed);
 END $$;
-COMMENT ON FUNCTION carriers_of IS 'The jobs whose files have rows of a batch: the one that built it, the members of its set, replacements and resends.';
+COMMENT ON FUNCTION carriers_of IS
+    'The jobs whose files have rows of a batch: the one that built it, the members of its set, replacements and '
+    'resends.';
 
-CREATE FUNCTION rows_carried_by(job export_jobs) RETURNS TABLE (batch_id bigint, positions int4multirange) LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION rows_carried_by(job export_jobs) RETURNS TABLE (batch_id bigint, positions int4multirange)
+LANGUAGE plpgsql STABLE AS $$
 DECLARE
     upload uuid := (SELECT upload_id FROM public.kept_files WHERE job_id = job.id AND is_fixed);
 BEGIN
     IF upload IS NULL THEN
-        RETURN QUERY SELECT id, '{[0,)}'::int4multirange FROM public.row_batches WHERE job_id = job.id AND attempt_id = job.attempt_id;
+        RETURN QUERY
+        SELECT id, '{[0,)}'::int4multirange
+        FROM public.row_batches
+        WHERE job_id = job.id AND attempt_id = job.attempt_id;
     ELSE
         RETURN QUERY SELECT file.batch_id, file.positions FROM public.row_files AS file WHERE upload_id = upload;
     END IF;
 END $$;
-COMMENT ON FUNCTION rows_carried_by IS 'The rows in a job''s file: those of its kept file, or those that its last attempt has taken.';
+COMMENT ON FUNCTION rows_carried_by IS
+    'The rows in a job''s file: those of its kept file, or those that its last attempt has taken.';
 
 CREATE FUNCTION fate_of_rows(job export_jobs) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     IF job.status = 'Completed' THEN
-        -- After a restore, a job may build again and meet the file that it had sent in the lost time. That file has other rows.
-        RETURN CASE WHEN job.delivery_forgotten AND job.delivery_authorized_at IS NULL AND EXISTS (
-                        SELECT FROM rows_carried_by(job) JOIN row_batches AS batch ON batch.id = batch_id, accepted_losses AS accepted
-                        WHERE coalesce(accepted.job_id, job.id) = job.id AND accepted.recorded_at BETWEEN job.created_at AND batch.began_at)
-                    THEN 'returned' ELSE 'arrived' END;
+        -- After a restore, a job may build again and meet the file that it had sent in the lost time.
+        -- That file has other rows.
+        RETURN CASE
+            WHEN job.delivery_forgotten
+                AND job.delivery_authorized_at IS NULL
+                AND EXISTS (
+                    SELECT FROM rows_carried_by(job)
+                    JOIN row_batches AS batch ON batch.id = batch_id, accepted_losses AS accepted
+                    WHERE coalesce(accepted.job_id, job.id) = job.id
+                      AND accepted.recorded_at BETWEEN job.created_at AND batch.began_at
+                ) THEN 'returned'
+            ELSE 'arrived'
+        END;
     ELSIF job.status IN ('Queued', 'Running', 'Delivering') THEN
         RETURN 'pending';
     ELSIF job.status = 'OutcomeUnknown' THEN
         -- The replacement of such a job has carried the same rows.
-        RETURN CASE WHEN EXISTS (SELECT FROM export_jobs WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND status = 'Completed')
-                    THEN 'arrived' ELSE 'in_doubt' END;
+        RETURN CASE
+            WHEN EXISTS (
+                SELECT FROM export_jobs
+                WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND status = 'Completed'
+            ) THEN 'arrived'
+            ELSE 'in_doubt'
+        END;
     ELSIF job.status <> 'Failed' THEN
         RETURN 'returned';
     END IF;
-    -- A later look, or a replacement, has seen the file of a job that is recorded as failed. A dismissal does not settle that.
-    IF (EXISTS (SELECT FROM events WHERE job_id = job.id AND type = 'job.contradicted' AND detail ->> 'status' = 'Failed')
-        OR (may_have_arrived(job) AND EXISTS (SELECT FROM export_jobs WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
-                                                                         AND failure_reason = 'OriginalDelivered')))
-       AND NOT EXISTS (SELECT FROM export_jobs WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND status = 'Completed') THEN
+    -- A later look, or a replacement, has seen the file of a job that is recorded as failed.
+    -- A dismissal does not settle that.
+    IF (
+        EXISTS (
+            SELECT FROM events WHERE job_id = job.id AND type = 'job.contradicted' AND detail ->> 'status' = 'Failed'
+        )
+        OR (
+            may_have_arrived(job)
+            AND EXISTS (
+                SELECT FROM export_jobs
+                WHERE tenant_id = job.tenant_id
+                  AND delivery_key = job.delivery_key
+                  AND failure_reason = 'OriginalDelivered'
+            )
+        )
+    )
+    AND NOT EXISTS (
+        SELECT FROM export_jobs
+        WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND status = 'Completed'
+    ) THEN
         RETURN 'in_doubt';
     END IF;
     IF job.piece_of IS NOT NULL THEN
@@ -56,12 +96,14 @@ BEGIN
     RETURN CASE WHEN set_of(job) IS NOT NULL AND NOT set_has_ended(set_of(job)) AND set_given_up_by(set_of(job)) IS NULL
                 THEN 'pending' ELSE 'returned' END;
 END $$;
-COMMENT ON FUNCTION fate_of_rows IS 'What a job means for the rows in its file: arrived, in_doubt, pending (they can still leave with it) or returned.';
+COMMENT ON FUNCTION fate_of_rows IS
+    'What a job means for the rows in its file: arrived, in_doubt, pending (they can still leave with it) or returned.';
 REVOKE ALL ON FUNCTION fate_of_rows FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION fate_of_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
-    waybill_worker;
+GRANT EXECUTE ON FUNCTION fate_of_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
-CREATE FUNCTION standing_of_batch(batch row_batches, OUT held int4multirange, OUT is_open boolean) LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION standing_of_batch(batch row_batches, OUT held int4multirange, OUT is_open boolean)
+LANGUAGE plpgsql STABLE AS $$
 DECLARE
     arrived int4multirange;
     unsettled int4multirange;
@@ -80,7 +122,8 @@ BEGIN
     held := arrived + unsettled;
     is_open := NOT isempty(unsettled - arrived);
 END $$;
-COMMENT ON FUNCTION standing_of_batch IS 'The values of held and is_open that follow from the present state of the jobs.';
+COMMENT ON FUNCTION standing_of_batch IS
+    'The values of held and is_open that follow from the present state of the jobs.';
 
 CREATE FUNCTION entries_of_row(row_digest uuid) RETURNS SETOF row_entries LANGUAGE sql STABLE
 BEGIN ATOMIC
@@ -101,16 +144,24 @@ CREATE FUNCTION obstacle_of_rows_in(job export_jobs) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN (
-        SELECT max(CASE WHEN carried.batch_id IS NOT NULL THEN obstacle_of_rows(carried.batch_id, carried.positions, job.resends IS NOT NULL)
-                        WHEN job.resends IS NULL OR record.send = 'changes' THEN 'unrecorded' END)
+        SELECT max(
+            CASE
+                WHEN carried.batch_id IS NOT NULL
+                    THEN obstacle_of_rows(carried.batch_id, carried.positions, job.resends IS NOT NULL)
+                WHEN job.resends IS NULL OR record.send = 'changes' THEN 'unrecorded'
+            END
+        )
         FROM row_records AS record
-        LEFT JOIN (rows_carried_by(job) AS carried JOIN row_batches AS batch ON batch.id = carried.batch_id) ON batch.record_id = record.id
-        WHERE record.destination_id = job.destination_id AND record.retired_at IS NULL AND record.send <> 'all');
+        LEFT JOIN (rows_carried_by(job) AS carried JOIN row_batches AS batch ON batch.id = carried.batch_id)
+            ON batch.record_id = record.id
+        WHERE record.destination_id = job.destination_id AND record.retired_at IS NULL AND record.send <> 'all'
+    );
 END $$;
-COMMENT ON FUNCTION obstacle_of_rows_in IS 'Why the file that a job has built or kept must not leave, by the records in force.';
+COMMENT ON FUNCTION obstacle_of_rows_in IS
+    'Why the file that a job has built or kept must not leave, by the records in force.';
 REVOKE ALL ON FUNCTION obstacle_of_rows_in FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION obstacle_of_rows_in TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
-    waybill_worker;
+GRANT EXECUTE ON FUNCTION obstacle_of_rows_in TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE FUNCTION obstacle_of_rows(named bigint, positions int4multirange, is_resend boolean) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -137,7 +188,9 @@ BEGIN
         WHERE batch_id = named AND NOT is_current AND position <@ positions
           AND (released_by IS NOT NULL OR EXISTS (SELECT FROM holders_of_row(own.key) WHERE batch_id + 0 > named))) THEN
         RETURN 'decided';
-    ELSIF EXISTS (SELECT FROM row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at AND id <> named) THEN
+    ELSIF EXISTS (
+        SELECT FROM row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at AND id <> named
+    ) THEN
         RETURN CASE WHEN EXISTS (
             SELECT FROM row_entries AS own, holders_of_row(own.key) AS other
             WHERE own.batch_id = named AND own.position <@ positions AND other.batch_id <> named
@@ -146,36 +199,47 @@ BEGIN
     END IF;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION obstacle_of_rows IS 'Why these rows of a batch must not leave: unrecorded, returned, outdated, decided (skipped or released) or arrived (in another file).';
+COMMENT ON FUNCTION obstacle_of_rows IS
+    'Why these rows of a batch must not leave: unrecorded, returned, outdated, decided (skipped or released) or '
+    'arrived (in another file).';
 REVOKE ALL ON FUNCTION obstacle_of_rows FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION obstacle_of_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
-    waybill_worker;
+GRANT EXECUTE ON FUNCTION obstacle_of_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
-CREATE FUNCTION row_conditions(job export_jobs, rules jsonb) RETURNS jsonb LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+CREATE FUNCTION row_conditions(job export_jobs, rules jsonb) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     has_notes boolean := EXISTS (SELECT FROM source_notes WHERE destination_id = job.destination_id)
-                         OR EXISTS (SELECT FROM query_checks WHERE destination_id = job.destination_id AND fault IS NOT NULL);
+        OR EXISTS (SELECT FROM query_checks WHERE destination_id = job.destination_id AND fault IS NOT NULL);
     has_one_receiver boolean := rules ? 'rows' OR rules @> '{"keeping": {"approval": true}}';
     in_force destination_versions;
 BEGIN
     IF NOT (has_notes OR has_one_receiver) THEN
         RETURN NULL;
     END IF;
-    SELECT * INTO in_force FROM destination_versions WHERE destination_id = job.destination_id AND in_force_since IS NOT NULL;
+    SELECT * INTO in_force
+    FROM destination_versions
+    WHERE destination_id = job.destination_id AND in_force_since IS NOT NULL;
     RETURN jsonb_build_object(
         'queries', coalesce(rules #> '{rows,queries}', '{}'),
         'query_digest', in_force.query_digest,
         'has_source_notes', has_notes,
-        'misdirected_versions', ARRAY(SELECT digest FROM destination_versions
-                                      WHERE has_one_receiver AND destination_id = job.destination_id AND receiver <> in_force.receiver),
+        'misdirected_versions', ARRAY(
+            SELECT digest
+            FROM destination_versions
+            WHERE has_one_receiver AND destination_id = job.destination_id AND receiver <> in_force.receiver
+        ),
         'waits', CASE WHEN has_one_receiver THEN why_rows_wait(job.destination_id) END,
-        'obstacle', CASE WHEN job.status = 'Queued' AND EXISTS (SELECT FROM kept_files WHERE job_id = job.id AND is_fixed)
-                         THEN obstacle_of_rows_in(job) END);
+        'obstacle', CASE
+            WHEN job.status = 'Queued' AND EXISTS (SELECT FROM kept_files WHERE job_id = job.id AND is_fixed)
+                THEN obstacle_of_rows_in(job)
+        END
+    );
 END $$;
 COMMENT ON FUNCTION row_conditions IS 'What the record of rows, and what it rests on, add to a job''s conditions.';
 REVOKE ALL ON FUNCTION row_conditions FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION row_conditions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
-    waybill_worker;
+GRANT EXECUTE ON FUNCTION row_conditions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE FUNCTION guard_rows(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -190,5 +254,22 @@ BEGIN
         RAISE EXCEPTION 'the rows of job % must not leave (%)', changed.id, obstacle USING ERRCODE = 'WB010';
     END IF;
 END $$;
-COMMENT ON FUNCTION guard_rows IS 'Refuses cutoff 2 for a file whose rows the record has not given to it, or has taken from it since.';
+COMMENT ON FUNCTION guard_rows IS
+    'Refuses cutoff 2 for a file whose rows the record has not given to it, or has taken from it since.';
 REVOKE ALL ON FUNCTION guard_rows FROM PUBLIC;
+
+CREATE FUNCTION withholds_rows(of_record integer) RETURNS boolean LANGUAGE sql STABLE
+    RETURN (SELECT send <> 'all' FROM public.row_records WHERE id = of_record);
+COMMENT ON FUNCTION withholds_rows IS
+    'False if every file has all rows of the query, so that a release would change nothing.';
+
+CREATE FUNCTION holder_of_row(of_key uuid) RETURNS row_batches LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+BEGIN
+    RETURN (
+        SELECT batch
+        FROM row_batches AS batch
+        WHERE id = (SELECT batch_id FROM row_entries WHERE key = of_key AND is_current)
+    );
+END $$;
+COMMENT ON FUNCTION holder_of_row IS 'The file or skip because of which a row counts as sent.';
+REVOKE ALL ON FUNCTION holder_of_row FROM PUBLIC;

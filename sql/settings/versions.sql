@@ -2,10 +2,13 @@
 
 CREATE FUNCTION add_version(version jsonb) RETURNS destination_versions LANGUAGE sql
 BEGIN ATOMIC
-    INSERT INTO destination_versions (destination_id, digest, revision, query_digest, parameters, description,
-                                      required_parameters, typed_parameters)
-    SELECT destination_id, digest, revision, query_digest, parameters, description, required_parameters, typed_parameters
-    FROM jsonb_populate_record(NULL::destination_versions, version) ON CONFLICT DO NOTHING;
+    INSERT INTO destination_versions (
+        destination_id, digest, revision, query_digest, parameters, description, required_parameters, typed_parameters
+    )
+    SELECT destination_id, digest, revision, query_digest, parameters, description, required_parameters,
+           typed_parameters
+    FROM jsonb_populate_record(NULL::destination_versions, version)
+    ON CONFLICT DO NOTHING;
     UPDATE destination_versions SET receiver = version ->> 'receiver'
     WHERE destination_id = (version ->> 'destination_id')::uuid AND digest = version ->> 'digest' AND receiver IS NULL;
     SELECT * FROM destination_versions
@@ -33,45 +36,66 @@ END;
 COMMENT ON FUNCTION audit_version IS 'Writes an entry of the audit about a change in a host''s partners directory.';
 REVOKE ALL ON FUNCTION audit_version FROM PUBLIC;
 
-CREATE FUNCTION is_still_served(served served_versions) RETURNS boolean LANGUAGE sql STABLE
-    RETURN coalesce((SELECT stopped_at IS NULL AND seen_at > statement_timestamp() - interval '30 seconds'
-                     FROM hosts WHERE id = served.host_id),
-                    served.recorded_at > statement_timestamp() - interval '30 seconds');
-COMMENT ON FUNCTION is_still_served IS 'True if the host has not stopped, and gave a sign of life in the last 30 seconds.';
-
-CREATE FUNCTION may_take_effect(own_host text, own_directory text, occasion text, destination uuid, own_revision integer, own_digest text) RETURNS boolean
+CREATE FUNCTION may_take_effect(
+    own_host text, own_directory text, occasion text, destination uuid, own_revision integer, own_digest text
+) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     in_force public.destination_versions;
 BEGIN
-    SELECT * INTO in_force FROM public.destination_versions WHERE destination_id = destination AND in_force_since IS NOT NULL;
+    SELECT * INTO in_force
+    FROM public.destination_versions
+    WHERE destination_id = destination AND in_force_since IS NOT NULL;
     IF NOT FOUND OR in_force.digest = own_digest OR own_revision > in_force.revision THEN
         RETURN true;
     END IF;
-    IF own_revision = in_force.revision AND (occasion = 'edit' OR in_force.chosen_at < (
-            SELECT chosen_at FROM public.destination_versions WHERE destination_id = destination AND digest = own_digest AND was_edited)) THEN
+    IF own_revision = in_force.revision
+       AND (
+           occasion = 'edit'
+           OR in_force.chosen_at < (
+               SELECT chosen_at
+               FROM public.destination_versions
+               WHERE destination_id = destination AND digest = own_digest AND was_edited
+           )
+       )
+    THEN
         RETURN true;
     END IF;
     -- This version may be an outdated one, so it takes effect only if it takes nothing away from another host.
-    -- An earlier version without a row_key would send every row again, so it does not return just because it is the last one served.
-    IF occasion <> 'edit' AND EXISTS (SELECT FROM jsonb_object_keys(in_force.description) AS key WHERE key LIKE 'queries.%.row_key')
-       AND EXISTS (SELECT FROM public.destination_versions
-                   WHERE destination_id = destination AND digest = own_digest
-                     AND NOT EXISTS (SELECT FROM jsonb_object_keys(description) AS key WHERE key LIKE 'queries.%.row_key')) THEN
+    -- An earlier version without a row_key would send every row again, so it does not return just because it is the
+    -- last one served.
+    IF occasion <> 'edit'
+       AND EXISTS (SELECT FROM jsonb_object_keys(in_force.description) AS key WHERE key LIKE 'queries.%.row_key')
+       AND EXISTS (
+           SELECT FROM public.destination_versions
+           WHERE destination_id = destination
+             AND digest = own_digest
+             AND NOT EXISTS (SELECT FROM jsonb_object_keys(description) AS key WHERE key LIKE 'queries.%.row_key')
+       )
+    THEN
         RETURN false;
     END IF;
     RETURN NOT EXISTS (
-        SELECT FROM public.served_versions AS other LEFT JOIN public.hosts AS process ON process.id = other.host_id
-        WHERE other.destination_id = destination AND other.digest = in_force.digest AND other.host_id <> own_host
+        SELECT FROM public.served_versions AS other
+        LEFT JOIN public.hosts AS process ON process.id = other.host_id
+        WHERE other.destination_id = destination
+          AND other.digest = in_force.digest
+          AND other.host_id <> own_host
           AND CASE occasion
-                  -- A process that read the same directory was killed, or is about to see the same edit.
-                  WHEN 'start' THEN public.is_still_served(other) AND other.directory <> own_directory
-                  WHEN 'edit' THEN public.is_still_served(other)
-                  -- A host that has just stopped may be restarting. After an outage, a silent one has had no time to report.
-                  ELSE public.is_still_served(other) OR process.stopped_at > statement_timestamp() - interval '30 seconds'
-                       OR (occasion = 'reconnected' AND process.stopped_at IS NULL) END);
+              -- A process that read the same directory was killed, or is about to see the same edit.
+              WHEN 'start' THEN public.is_still_served(other) AND other.directory <> own_directory
+              WHEN 'edit' THEN public.is_still_served(other)
+              -- A host that has just stopped may be restarting.
+              -- After an outage, a silent one has had no time to report.
+              ELSE public.is_still_served(other)
+                  OR process.stopped_at > statement_timestamp() - interval '30 seconds'
+                  OR (occasion = 'reconnected' AND process.stopped_at IS NULL)
+          END
+    );
 END $$;
-COMMENT ON FUNCTION may_take_effect IS 'Decides whether a host''s version of a destination replaces the one in force. The occasion is start, edit, comparison or reconnected.';
+COMMENT ON FUNCTION may_take_effect IS
+    'Decides whether a host''s version of a destination replaces the one in force. The occasion is start, edit, '
+    'comparison or reconnected.';
 
 CREATE FUNCTION put_version_in_force(own_host text, own_directory text, occasion text, version jsonb,
                                      OUT changes text, OUT removed text[])
@@ -80,8 +104,14 @@ DECLARE
     own destination_versions := add_version(version);
     former destination_versions;
     -- The files changed under this host, or since the last process that read its directory.
-    is_edit boolean := occasion = 'edit' OR (occasion = 'start' AND EXISTS (
-        SELECT FROM served_versions WHERE destination_id = own.destination_id AND directory = own_directory AND digest <> own.digest));
+    is_edit boolean := occasion = 'edit'
+        OR (
+            occasion = 'start'
+            AND EXISTS (
+                SELECT FROM served_versions
+                WHERE destination_id = own.destination_id AND directory = own_directory AND digest <> own.digest
+            )
+        );
     -- This identifies the schedules that the current transaction has removed or restored. It is not used as a time.
     this_transaction CONSTANT timestamptz := transaction_timestamp();
 BEGIN
@@ -101,19 +131,28 @@ BEGIN
 
     -- The row in destinations keeps the highest revision, so its trigger does not see the schedules of a lower one.
     PERFORM follow_schedules(own.destination_id, version -> 'schedules');
-    -- A schedule that a newer version had removed must not come back merely because that version's hosts are away. Other
-    -- schedules may have exported its rows since, so it waits for a person, as it does after a restore.
-    UPDATE schedules SET known_system = 0
-    WHERE destination_id = own.destination_id AND returned_at = this_transaction
-      AND (SELECT chosen_at FROM destination_versions WHERE destination_id = own.destination_id AND digest = own.digest) < former.chosen_at;
+    -- A schedule that a newer version had removed must not come back merely because that version's hosts are away.
+    -- Other schedules may have exported its rows since, so it waits for a person, as it does after a restore.
+    UPDATE schedules
+    SET known_system = 0
+    WHERE destination_id = own.destination_id
+      AND returned_at = this_transaction
+      AND (
+          SELECT chosen_at FROM destination_versions WHERE destination_id = own.destination_id AND digest = own.digest
+      ) < former.chosen_at;
     removed := ARRAY(SELECT name FROM removed_schedules
                      WHERE destination_id = own.destination_id AND removed_at = this_transaction ORDER BY name);
 
     -- Jobs and open periods from before the upgrade belong to the revision that the database had then.
     IF own.revision = (SELECT revision FROM destinations WHERE id = own.destination_id) THEN
-        UPDATE scheduled_jobs SET query_digest = own.query_digest
-        WHERE destination_id = own.destination_id AND query_digest IS NULL AND coalesce(revision_at_upgrade = own.revision, true);
-        UPDATE open_periods SET query_digest = own.query_digest WHERE destination_id = own.destination_id AND query_digest IS NULL;
+        UPDATE scheduled_jobs
+        SET query_digest = own.query_digest
+        WHERE destination_id = own.destination_id
+          AND query_digest IS NULL
+          AND coalesce(revision_at_upgrade = own.revision, true);
+        UPDATE open_periods
+        SET query_digest = own.query_digest
+        WHERE destination_id = own.destination_id AND query_digest IS NULL;
     END IF;
 
     IF former.digest IS NULL THEN
@@ -125,7 +164,9 @@ BEGIN
         PERFORM audit_version(own_host, own.destination_id, 'destination.change', changes);
     END IF;
 END $$;
-COMMENT ON FUNCTION put_version_in_force IS 'Makes a version the one in force, and writes what changed to the audit. It returns that text and the schedules that were removed.';
+COMMENT ON FUNCTION put_version_in_force IS
+    'Makes a version the one in force, and writes what changed to the audit. It returns that text and the schedules '
+    'that were removed.';
 REVOKE ALL ON FUNCTION put_version_in_force FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION put_version_in_force TO waybill_worker;
 
@@ -150,15 +191,25 @@ BEGIN
                               describe_changes(description, own.description))
         FROM destination_versions WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL;
     END IF;
-    DELETE FROM served_versions WHERE (destination_id, host_id) IN (
-        SELECT destination_id, host_id FROM served_versions AS ended
-        WHERE destination_id = own.destination_id AND host_id <> own_host AND NOT is_still_served(ended)
-          AND (directory = own_directory
-               OR coalesce((SELECT seen_at FROM hosts WHERE id = host_id), recorded_at) < clock_timestamp() - interval '1 day')
-        FOR UPDATE SKIP LOCKED);
+    DELETE FROM served_versions
+    WHERE (destination_id, host_id) IN (
+        SELECT destination_id, host_id
+        FROM served_versions AS ended
+        WHERE destination_id = own.destination_id
+          AND host_id <> own_host
+          AND NOT is_still_served(ended)
+          AND (
+              directory = own_directory
+              OR coalesce((SELECT seen_at FROM hosts WHERE id = host_id), recorded_at)
+                  < clock_timestamp() - interval '1 day'
+          )
+        FOR UPDATE SKIP LOCKED
+    );
     RETURN true;
 END $$;
-COMMENT ON FUNCTION record_served_version IS 'Records which version a host serves, and forgets hosts that have ended. False if the destination is not registered.';
+COMMENT ON FUNCTION record_served_version IS
+    'Records which version a host serves, and forgets hosts that have ended. False if the destination is not '
+    'registered.';
 REVOKE ALL ON FUNCTION record_served_version FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION record_served_version TO waybill_recovery, waybill_worker;
 
@@ -168,9 +219,14 @@ DECLARE
     destination uuid;
 BEGIN
     FOR destination IN
-        DELETE FROM served_versions WHERE host_id = own_host AND destination_id = ANY (withdrawn) RETURNING destination_id
+        DELETE FROM served_versions
+        WHERE host_id = own_host AND destination_id = ANY (withdrawn)
+        RETURNING destination_id
     LOOP
-        PERFORM audit_version(own_host, destination, 'destination.withdraw', 'this host no longer has a bundle that serves the destination');
+        PERFORM audit_version(
+            own_host, destination, 'destination.withdraw',
+            'this host no longer has a bundle that serves the destination'
+        );
     END LOOP;
 END $$;
 COMMENT ON FUNCTION withdraw_served_versions IS 'Records that a running host no longer serves these destinations.';
@@ -192,4 +248,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION follow_rules IS 'Keeps a row for each schedule and counter that a destination''s rules have.';
 
-CREATE TRIGGER follow_rules AFTER INSERT OR UPDATE OF rules ON destinations FOR EACH ROW EXECUTE FUNCTION follow_rules();
+CREATE TRIGGER follow_rules AFTER INSERT OR UPDATE OF rules ON destinations
+FOR EACH ROW
+EXECUTE FUNCTION follow_rules();

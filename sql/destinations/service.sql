@@ -1,0 +1,46 @@
+-- Whether a destination is still served, is retired, or was disabled by a recovery.
+
+CREATE FUNCTION is_retired(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM public.retirements WHERE destination_id = destination);
+END $$;
+COMMENT ON FUNCTION is_retired IS 'True from a destination''s retirement until it is enabled again.';
+
+CREATE FUNCTION guard_retired() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    IF public.is_retired(NEW.destination_id) THEN
+        RAISE EXCEPTION 'the destination is retired, and takes no new jobs' USING ERRCODE = 'WB020';
+    END IF;
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION guard_retired IS
+    'Refuses to queue a job for a retired destination. The files of a set that is being built are no new jobs.';
+
+CREATE TRIGGER guard_retired_insert BEFORE INSERT ON export_jobs
+FOR EACH ROW WHEN (
+    NEW.status = 'Queued' AND (coalesce(NEW.member_of, NEW.piece_of) IS NULL OR NEW.replaces_job_id IS NOT NULL)
+)
+EXECUTE FUNCTION guard_retired();
+
+CREATE TRIGGER guard_retired_move BEFORE UPDATE OF destination_id ON export_jobs FOR EACH ROW
+    WHEN (NEW.destination_id <> OLD.destination_id) EXECUTE FUNCTION guard_retired();
+
+CREATE FUNCTION is_still_served(served served_versions) RETURNS boolean LANGUAGE sql STABLE
+    RETURN coalesce((SELECT stopped_at IS NULL AND seen_at > statement_timestamp() - interval '30 seconds'
+                     FROM hosts WHERE id = served.host_id),
+                    served.recorded_at > statement_timestamp() - interval '30 seconds');
+COMMENT ON FUNCTION is_still_served IS
+    'True if the host has not stopped, and gave a sign of life in the last 30 seconds.';
+
+CREATE FUNCTION disabled_by_recovery(destination uuid) RETURNS text
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT CASE WHEN detail ? 'needs_person' THEN detail ->> 'reason' END
+    FROM audit
+    WHERE target = destination::text AND action IN ('disable_destination', 'retire_destination')
+    ORDER BY id DESC LIMIT 1
+$$;
+COMMENT ON FUNCTION disabled_by_recovery IS
+    'Why a recovery has disabled a destination, until a person disables or retires it too.';
+REVOKE ALL ON FUNCTION disabled_by_recovery FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION disabled_by_recovery TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;

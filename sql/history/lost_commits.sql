@@ -1,0 +1,151 @@
+-- A database that may have lost commits is recognized as such, by its own history or by a host that saw more.
+
+-- A loaded dump and a declared restore make another system of it, so all that compares histories notices them, and no
+-- standing acceptance of failovers covers them.
+CREATE FUNCTION database_history(OUT system bigint, OUT timeline bigint) LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    SELECT control.system_identifier
+               # (origin.jobs_oid # 'public.export_jobs'::regclass::oid::bigint)
+               # coalesce((SELECT mark FROM public.restores ORDER BY id DESC LIMIT 1), 0),
+           ('x' || lpad(substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8), 16, '0'))::bit(64)::bigint
+    INTO STRICT system, timeline
+    FROM pg_control_system() AS control, public.database_origin AS origin;
+END $$;
+COMMENT ON FUNCTION database_history IS
+    'System identifier and timeline of this database. They change when commits may have been lost.';
+
+CREATE FUNCTION history_is_known(job uuid, known_system bigint, known_timeline bigint, as_proof boolean)
+    RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    here record := public.database_history();
+BEGIN
+    IF here.system = known_system AND here.timeline = known_timeline THEN
+        -- The usual case. Otherwise the installation is free only by an acceptance, which the last statement finds.
+        IF as_proof OR job IS NULL
+           OR EXISTS (SELECT FROM public.database_origin WHERE system = here.system AND timeline = here.timeline) THEN
+            RETURN true;
+        END IF;
+    END IF;
+    IF job IS NULL THEN
+        -- Only failovers that lose nothing are covered: no restore, and no loss that was accepted before the standing
+        -- acceptance.
+        RETURN here.system = known_system AND EXISTS (
+            SELECT FROM public.accepted_losses AS accepted
+            WHERE accepted.standing AND accepted.fences_intact AND accepted.system = here.system
+              AND NOT EXISTS (SELECT FROM public.accepted_losses AS lost
+                              WHERE lost.id < accepted.id AND lost.job_id IS NULL AND lost.system = here.system
+                                AND NOT (lost.standing AND lost.fences_intact) AND lost.timeline > known_timeline));
+    END IF;
+    RETURN EXISTS (
+        SELECT FROM public.accepted_losses AS accepted
+        WHERE (accepted.job_id IS NULL OR accepted.job_id = job)
+          AND accepted.system = here.system
+          AND (accepted.timeline = here.timeline OR accepted.standing)
+          AND (
+              NOT as_proof
+              OR (
+                  accepted.fences_intact
+                  AND (
+                      accepted.job_id IS NOT NULL
+                      -- Lost since the job was written last: on a later timeline, or in another system.
+                      OR NOT EXISTS (
+                          SELECT FROM public.accepted_losses AS lost
+                          WHERE NOT lost.fences_intact
+                            AND (lost.job_id IS NULL OR lost.job_id = job)
+                            AND (lost.system <> known_system OR lost.timeline > known_timeline)
+                      )
+                  )
+              )
+          )
+    );
+END $$;
+COMMENT ON FUNCTION history_is_known IS
+    'True if a row was written in this database''s own history, or a person has accepted the loss. For a job, '
+    'as_proof asks for an acceptance that says that no publish fence was lost. Without a job, the row is a schedule, '
+    'a counter or a standing order, which only a standing acceptance of lossless failovers covers.';
+
+CREATE FUNCTION installation_is_held() RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (SELECT (here.system, here.timeline) <> (origin.system, origin.timeline)
+               AND NOT EXISTS (SELECT FROM public.accepted_losses AS accepted
+                               WHERE accepted.job_id IS NULL AND accepted.system = here.system
+                                 AND (accepted.timeline = here.timeline OR accepted.standing))
+            FROM public.database_history() AS here, public.database_origin AS origin);
+END $$;
+COMMENT ON FUNCTION installation_is_held IS
+    'True from a restore or failover until a person accepts it for all jobs. New jobs wait too, because their keys '
+    'may have been used and forgotten.';
+
+CREATE FUNCTION present_witness(job uuid, attempt uuid, fenced_at timestamptz) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    IF EXISTS (
+        SELECT FROM public.export_jobs WHERE id = job AND attempt_id = attempt AND publish_intended_at IS NOT NULL
+    )
+       -- A person has spoken of the loss since.
+       OR EXISTS (SELECT FROM public.accepted_losses WHERE job_id IS NULL AND recorded_at > fenced_at)
+    THEN
+        RETURN false;
+    END IF;
+    INSERT INTO public.forgotten_fences VALUES (attempt, job, present_witness.fenced_at) ON CONFLICT DO NOTHING;
+    IF public.installation_is_held() THEN
+        RETURN FOUND;
+    END IF;
+    INSERT INTO public.restores (statement, declared_by)
+    VALUES (
+        format('job %s was cleared to publish at %s, and the database has no record of it', job, fenced_at),
+        session_user
+    );
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION present_witness IS
+    'Takes a publish fence that a host saw committed. If the database has forgotten it, records that, and a restore '
+    'unless all jobs are held already. Answers true if that is new.';
+REVOKE ALL ON FUNCTION present_witness FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION present_witness TO waybill_api, waybill_corrector, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+CREATE FUNCTION may_have_forgotten_rules(destination uuid) RETURNS boolean
+LANGUAGE sql STABLE
+RETURN installation_is_held()
+    OR (
+        EXISTS (SELECT FROM destination_versions WHERE destination_id = destination AND in_force_since IS NOT NULL)
+        AND EXISTS (
+            SELECT FROM (SELECT * FROM accepted_losses WHERE job_id IS NULL ORDER BY id DESC LIMIT 1) AS accepted
+            WHERE NOT (accepted.standing AND accepted.fences_intact)
+              AND NOT EXISTS (
+                  SELECT FROM served_versions AS served
+                  LEFT JOIN hosts AS process ON process.id = served.host_id
+                  WHERE served.destination_id = destination
+                    AND (
+                        served.recorded_at > accepted.recorded_at
+                        OR process.stopped_at > accepted.recorded_at
+                        OR (
+                            process.stopped_at IS NULL
+                            AND process.seen_at > accepted.recorded_at - interval '30 seconds'
+                        )
+                    )
+              )
+        )
+    );
+COMMENT ON FUNCTION may_have_forgotten_rules IS
+    'True during a hold, and after it until a host has served the destination. A schedule or counter that appears '
+    'then may have run in the time that was lost.';
+REVOKE ALL ON FUNCTION may_have_forgotten_rules FROM PUBLIC;
+
+CREATE FUNCTION was_lost_since(moment timestamptz) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN public.installation_is_held()
+        OR EXISTS (
+            SELECT FROM public.accepted_losses
+            WHERE job_id IS NULL
+              AND NOT (standing AND fences_intact)
+              AND recorded_at > moment
+              AND NOT EXISTS (SELECT FROM public.recovered_losses WHERE loss_id = id AND NOT is_in_doubt)
+        );
+END $$;
+COMMENT ON FUNCTION was_lost_since IS 'True if a restore or a failover may have lost publishes from after this moment.';
+REVOKE ALL ON FUNCTION was_lost_since FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION was_lost_since TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;

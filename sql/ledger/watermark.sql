@@ -1,0 +1,87 @@
+-- The watermark says how far back a query must read to find every row that is still owed.
+
+-- A plan that was made while the tables were small would read one of them again for each batch.
+CREATE FUNCTION watermark(of_record integer, scope bytea) RETURNS timestamptz
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    first_unsettled timestamptz;
+    latest timestamptz;
+BEGIN
+    -- The standing is asked for, and not read from the row, so that a preview gets the same answer as a build.
+    SELECT coalesce(min(began_at), 'infinity') INTO first_unsettled
+    FROM row_batches AS batch, standing_of_batch(batch) AS now
+    WHERE record_id = of_record AND (batch.is_open OR batch.held <> applied) AND (rows_taken > 0 OR built_at IS NULL)
+      AND (now.is_open OR NOT applied * int4multirange(int4range(0, rows_read)) <@ now.held);
+    SELECT (batch).covers_until
+    INTO latest
+    FROM (
+        SELECT batch
+        FROM row_batches AS batch
+        WHERE record_id = of_record
+          AND scope_digest = scope
+          AND covers_until < first_unsettled
+          AND (built_at < first_unsettled OR since IS NULL)
+        ORDER BY covers_until DESC OFFSET 0
+    ) AS earlier
+    WHERE batch_has_arrived(batch)
+    LIMIT 1;
+    RETURN coalesce(latest, 'epoch');
+END $$;
+COMMENT ON FUNCTION watermark IS
+    'The time up to which builds have found the rows of this scope; 1970 if there is none.';
+REVOKE ALL ON FUNCTION watermark FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION watermark TO waybill_api, waybill_worker;
+
+CREATE FUNCTION delivered_until(of_record integer, scope bytea) RETURNS timestamptz
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    owed_since timestamptz;
+BEGIN
+    SELECT min(since)
+    INTO owed_since
+    FROM row_batches AS origin
+    WHERE record_id = of_record
+      AND has_debts
+      AND scope_digest = scope
+      AND EXISTS (
+          SELECT FROM debts_in(of_record) WHERE batch_id = origin.id AND why NOT IN ('late', 'unsure') OFFSET 0
+      );
+    RETURN least(
+        watermark(of_record, scope),
+        (
+            SELECT greatest(owed_since, clear_of_purge(known))
+            FROM row_records AS known
+            WHERE id = of_record AND owed_since IS NOT NULL
+        )
+    );
+END $$;
+COMMENT ON FUNCTION delivered_until IS 'The watermark, or an earlier time if the query must reach back for owed rows.';
+REVOKE ALL ON FUNCTION delivered_until FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION delivered_until TO waybill_api, waybill_worker;
+
+CREATE FUNCTION reach_back_to(batch row_batches) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    UPDATE row_batches SET covers_until = NULL
+    WHERE record_id = batch.record_id AND coalesce(built_at, 'infinity') >= batch.began_at AND covers_until IS NOT NULL;
+END $$;
+COMMENT ON FUNCTION reach_back_to IS
+    'Sets :delivered_until back to before a batch that did not arrive, and whose rows do not become debts.';
+REVOKE ALL ON FUNCTION reach_back_to FROM PUBLIC;
+
+CREATE FUNCTION clear_of_purge(known row_records) RETURNS timestamptz LANGUAGE sql STABLE
+    RETURN (known).purged_until + (statement_timestamp() - (known).purged_until) / 2;
+COMMENT ON FUNCTION clear_of_purge IS
+    'How far back Waybill moves :delivered_until after a purge: half of the way to the forgotten rows, because the '
+    'query subtracts a margin.';
+REVOKE ALL ON FUNCTION clear_of_purge FROM PUBLIC;
+
+CREATE FUNCTION reaches_behind_purge(known row_records, scope bytea) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN known.purged_until IS NOT NULL
+        AND known.send <> 'all'
+        AND scope <> ALL (known.scopes_past_purge)
+        AND delivered_until(known.id, scope) = 'epoch';
+END $$;
+COMMENT ON FUNCTION reaches_behind_purge IS
+    'True if a new scope would begin in 1970, where it may meet forgotten rows, and no person has allowed that.';
+REVOKE ALL ON FUNCTION reaches_behind_purge FROM PUBLIC;

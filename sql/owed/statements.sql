@@ -1,0 +1,213 @@
+-- A statement counts each delivery key once, and keeps resends and unknown outcomes apart from what was delivered.
+
+CREATE FUNCTION time_of_leaving(job export_jobs) RETURNS timestamptz LANGUAGE sql IMMUTABLE
+    RETURN coalesce((job).publish_intended_at, (job).delivery_authorized_at, (job).created_at);
+COMMENT ON FUNCTION time_of_leaving IS
+    'When a job''s file left. If a restore has forgotten that, it is when the job was created.';
+
+CREATE FUNCTION totals_of(senders export_jobs[]) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    last export_jobs := senders[cardinality(senders)];
+    -- Such a job's row need not describe the file that has arrived.
+    known export_jobs[] := ARRAY(SELECT sender FROM unnest(senders) AS sender WHERE NOT delivery_forgotten);
+    has_record boolean := EXISTS (SELECT FROM row_records WHERE destination_id = last.destination_id);
+    is_purged boolean := has_record
+        AND EXISTS (
+            SELECT FROM unnest(known) AS sender, rows_carried_by(sender) AS carried
+            JOIN row_batches AS batch ON batch.id = carried.batch_id
+            JOIN row_records AS record ON record.id = batch.record_id
+            WHERE batch.began_at <= record.purged_until
+        );
+BEGIN
+    RETURN (
+        SELECT jsonb_build_object(
+            'job', coalesce(last.member_of, last.id),
+            'delivery_key', owed_key(last),
+            'at', time_of_leaving(last),
+            'files', coalesce(jsonb_agg(name ORDER BY ordinality) FILTER (WHERE name IS NOT NULL), '[]'),
+            'references', coalesce(jsonb_agg(DISTINCT reference) FILTER (WHERE reference IS NOT NULL), '[]'),
+            'rows', sum(rows),
+            'accepted_rows', sum(accepted_rows) FILTER (WHERE NOT is_refused),
+            'refused_rows', sum(CASE WHEN is_refused THEN rows WHEN result <> 'received' THEN refused_rows END),
+            'is_refused', coalesce(bool_or(is_refused), false),
+            'sums', CASE WHEN has_record AND NOT is_purged THEN sums_of(known) ELSE '[]' END,
+            'has_purged_sums', is_purged,
+            'is_forgotten', cardinality(known) < cardinality(senders),
+            'approved_by', coalesce(jsonb_agg(DISTINCT approver) FILTER (WHERE approver IS NOT NULL), '[]')
+        )
+        FROM (
+            SELECT sender.ordinality, coalesce(sender.expected_file_name, kept.name) AS name,
+                   reference_of(known[sender.ordinality]) AS reference,
+                   coalesce(sender.row_count, kept.row_count) AS rows, said.result, said.accepted_rows,
+                   CASE WHEN NOT said.is_disputed THEN said.refused_rows END AS refused_rows,
+                   said.result = 'refused' AS is_refused,
+                   coalesce(
+                       kept.approved_by, (SELECT approved_by FROM small_exports WHERE job_id = sender.id)
+                   ) AS approver
+            FROM unnest(known) WITH ORDINALITY AS sender
+            LEFT JOIN kept_files AS kept ON kept.job_id = sender.id
+            LEFT JOIN job_answers AS said ON said.job_id = sender.id
+        ) AS file
+    );
+END $$;
+COMMENT ON FUNCTION totals_of IS
+    'The names, rows, sums and approvers of some files of one delivery, which are given in their order. Sums of which '
+    'a purge may have removed a part are left out.';
+REVOKE ALL ON FUNCTION totals_of FROM PUBLIC;
+
+CREATE FUNCTION senders_of(own export_jobs) RETURNS export_jobs[] LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN ARRAY(SELECT job FROM jobs_of_set(coalesce(own.replaces_job_id, own.id))
+                 WHERE own.member_of IS NULL AND (job).member_of IS NOT NULL ORDER BY place) || own;
+END $$;
+COMMENT ON FUNCTION senders_of IS 'A job, after the members of its set if it is the set''s own job.';
+REVOKE ALL ON FUNCTION senders_of FROM PUBLIC;
+
+CREATE FUNCTION compare_with_last(named uuid, most integer) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+BEGIN
+    RETURN jsonb_build_object(
+        'own', totals_of(senders_of(own)),
+        'earlier', ARRAY(
+            SELECT totals_of(senders_of(one))
+            FROM (
+                SELECT one
+                FROM export_jobs AS one
+                WHERE destination_id = own.destination_id
+                  AND status = 'Completed'
+                  AND member_of IS NULL
+                  AND resends IS NULL
+                  AND NOT delivery_forgotten
+                  AND completed_by_pieces IS NULL
+                  AND delivery_key <> own.delivery_key
+                  -- One file of a set cannot be compared with whole sets.
+                  AND own.member_of IS NULL
+                ORDER BY created_at DESC, id DESC LIMIT most
+            ) AS last
+        )
+    );
+END $$;
+COMMENT ON FUNCTION compare_with_last IS
+    'The totals of a job''s file or set, and those of the latest deliveries of its destination.';
+REVOKE ALL ON FUNCTION compare_with_last FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION compare_with_last TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE FUNCTION files_that_left(destination uuid, since timestamptz, before timestamptz)
+RETURNS TABLE (job export_jobs, arrival text, may_be_twice boolean) LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN QUERY
+    SELECT one,
+           CASE
+               WHEN one.status <> 'Completed' THEN 'unknown'
+               WHEN one.resends IS NULL THEN 'delivered'
+               ELSE 'resent'
+           END,
+           key.senders > 1
+    FROM export_jobs AS one,
+         LATERAL (
+             -- An original and its replacements are one file, which stands as the first of them that has arrived.
+             SELECT (array_agg(other.id ORDER BY other.status <> 'Completed', time_of_leaving(other)))[1] AS first,
+                    count(*) AS senders
+             FROM export_jobs AS other
+             WHERE other.tenant_id = one.tenant_id
+               AND other.delivery_key = one.delivery_key
+               AND (
+                   other.status IN ('Completed', 'OutcomeUnknown', 'Delivering')
+                   OR (other.status = 'Failed' AND fate_of_rows(other) = 'in_doubt')
+               )
+         ) AS key
+    WHERE one.destination_id = destination
+      AND one.created_at < before
+      AND one.completed_by_pieces IS NULL
+      AND time_of_leaving(one) >= since
+      AND time_of_leaving(one) < before
+      AND key.first = one.id;
+END $$;
+COMMENT ON FUNCTION files_that_left IS 'The files that have reached a destination in this time, or may have.';
+REVOKE ALL ON FUNCTION files_that_left FROM PUBLIC;
+
+CREATE FUNCTION statement_of(destination uuid, since timestamptz, before timestamptz, most integer) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
+BEGIN
+    IF (
+        SELECT count(*)
+        FROM (
+            SELECT FROM export_jobs AS one
+            WHERE destination_id = destination
+              AND status = 'Completed'
+              AND member_of IS NULL
+              AND created_at < before
+              AND time_of_leaving(one) >= since
+              AND time_of_leaving(one) < before
+            LIMIT most + 1
+        ) AS first
+    ) > most
+    THEN
+        RETURN NULL;
+    END IF;
+    RETURN (
+        WITH line AS MATERIALIZED (
+            SELECT arrival, max(time_of_leaving(job)) AS at, count(*) AS files,
+                   totals_of(array_agg(job ORDER BY time_of_leaving(job))) || jsonb_build_object(
+                       'arrival', arrival,
+                       'may_be_twice', bool_or(may_be_twice),
+                       'files_in_set', max(
+                           (
+                               SELECT nullif(count(*), 0) + 1
+                               FROM export_jobs
+                               WHERE member_of = (SELECT set_of(job)) AND replaces_job_id IS NULL
+                           )
+                       ),
+                       'is_disputed', bool_or(
+                           CASE
+                               WHEN (SELECT is_disputed OR disputed_rows > 0 FROM job_answers WHERE job_id = (job).id)
+                                   THEN true
+                               WHEN latest_contradiction((job).id) IS NULL THEN false
+                               ELSE (file_state((job).tenant_id, owed_key(job))).state = 'contradicted'
+                           END
+                       )
+                   ) AS told
+            FROM files_that_left(destination, since, before)
+            GROUP BY owed_key(job), arrival
+        ),
+        summed AS (
+            SELECT arrival, query, currency, sum(rows) AS rows, sum(sent)::text AS sent,
+                   sum(accepted)::text AS accepted, sum(refused)::text AS refused
+            FROM line,
+                 jsonb_to_recordset(told -> 'sums') AS one (
+                     query text, currency text, rows bigint, sent numeric, accepted numeric, refused numeric
+                 )
+            GROUP BY arrival, query, currency
+        )
+        SELECT jsonb_build_object(
+            'may_lack_files', was_lost_since(since),
+            'deliveries', ARRAY(SELECT told FROM line ORDER BY at, told ->> 'delivery_key'),
+            'totals', ARRAY(
+                SELECT jsonb_build_object(
+                    'arrival', arrival,
+                    'files', sum(files),
+                    'rows', sum((told ->> 'rows')::bigint),
+                    'accepted_rows', sum((told ->> 'accepted_rows')::bigint),
+                    'refused_rows', sum((told ->> 'refused_rows')::bigint),
+                    'sums', ARRAY(
+                        SELECT to_jsonb(summed) - 'arrival'
+                        FROM summed
+                        WHERE summed.arrival = line.arrival
+                        ORDER BY query, currency
+                    )
+                )
+                FROM line
+                GROUP BY arrival
+                ORDER BY arrival
+            )
+        )
+    );
+END $$;
+COMMENT ON FUNCTION statement_of IS
+    'The deliveries of a destination in this time, with their totals. Null if it has delivered more than the most '
+    'that are asked for.';
+REVOKE ALL ON FUNCTION statement_of FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION statement_of TO waybill_api, waybill_reader;

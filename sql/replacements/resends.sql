@@ -1,0 +1,113 @@
+-- A resend is a new delivery with the bytes of a kept file.
+
+CREATE FUNCTION create_resend(
+    new_job uuid, named uuid, person text, reason text, other_name text, whole_set boolean, OUT outcome text,
+    OUT about uuid
+)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    original export_jobs := (
+        SELECT one
+        FROM export_jobs AS one
+        WHERE id = (SELECT coalesce(replaces_job_id, id) FROM export_jobs WHERE id = named)
+    );
+    first export_jobs := (SELECT one FROM export_jobs AS one WHERE id = coalesce(original.resends, original.id));
+    sent export_jobs[];
+    created export_jobs;
+    key text;
+BEGIN
+    -- One resend at a time for a delivery and its members.
+    PERFORM pg_advisory_xact_lock(hashtextextended(coalesce(first.member_of, first.id)::text, 4));
+    sent := ARRAY(
+        SELECT job
+        FROM jobs_of_set(original.id)
+        WHERE whole_set OR (job).delivery_key = original.delivery_key
+        ORDER BY place
+    );
+    -- A resend that failed is sent again from the first delivery.
+    sent := ARRAY(
+        SELECT (
+            SELECT job FROM jobs_of_set(coalesce(one.resends, one.replaces_job_id, one.id)) ORDER BY place DESC LIMIT 1
+        )
+        FROM unnest(sent) AS one
+    );
+    SELECT 'NotDelivered', id
+    INTO outcome, about
+    FROM unnest(sent) AS one
+    WHERE status <> 'Completed'
+      AND NOT coalesce((SELECT delivery_forgotten FROM export_jobs WHERE id = one.member_of), false)
+    LIMIT 1;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+    PERFORM FROM uploads
+    WHERE id IN (SELECT upload_id FROM kept_files JOIN unnest(sent) AS one ON one.id = job_id)
+    FOR SHARE;
+    SELECT 'NotKept', one.id
+    INTO outcome, about
+    FROM unnest(sent) AS one
+    WHERE NOT EXISTS (
+        SELECT FROM kept_files
+        JOIN uploads ON uploads.id = upload_id
+        -- After a restore, a person may have closed a job whose last build was not the one that left.
+        WHERE job_id = one.id AND removed_at IS NULL AND (is_fixed OR sha256 = one.expected_file_sha256)
+    )
+    LIMIT 1;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+    SELECT 'Outdated', one.id INTO outcome, about
+    FROM unnest(sent) AS one JOIN kept_files AS kept ON kept.job_id = one.id JOIN row_files USING (upload_id)
+    WHERE obstacle_of_rows(batch_id, positions, true) = 'outdated' LIMIT 1;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+    SELECT 'ResendOpen', other.id
+    INTO outcome, about
+    FROM unnest(sent) AS one
+    JOIN export_jobs AS other ON other.resends = coalesce(one.replaces_job_id, one.id)
+    WHERE other.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
+       OR awaits_standing_order(other) IS NOT NULL
+    ORDER BY other.member_of NULLS FIRST LIMIT 1;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+    key := first.delivery_key || '/resend-'
+        || (SELECT count(*) + 1 FROM export_jobs WHERE resends = first.id AND replaces_job_id IS NULL);
+    INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, partner_key, resend_reason)
+    SELECT tenant_id, key, new_job, coalesce(partner_key, delivery_key), reason
+    FROM deliveries WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key;
+    INSERT INTO export_jobs (
+        id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, woken_at,
+        known_system, known_timeline, resends
+    )
+    SELECT new_job, first.tenant_id, 'Queued', 1, first.destination_id, first.scope, first.priority, key, person,
+           clock_timestamp(), system, timeline, first.id
+    FROM database_history()
+    RETURNING * INTO created;
+    PERFORM wake_job(new_job);
+    FOR place IN 1..cardinality(sent) LOOP
+        INSERT INTO kept_files (
+            job_id, upload_id, clear_upload_id, name, member, part, row_count, serial, is_encrypted, is_fixed, keep,
+            built_at, needs_second_person, rows_upload_id
+        )
+        SELECT
+            CASE
+                WHEN place = cardinality(sent) THEN new_job
+                ELSE add_member(created, new_job, place, coalesce(sent[place].replaces_job_id, sent[place].id))
+            END,
+            upload_id, clear_upload_id, CASE WHEN cardinality(sent) = 1 THEN coalesce(other_name, name) ELSE name END,
+            member, part, row_count, serial, is_encrypted, true, keep, built_at, kept.needs_second_person,
+            -- The last file of a set has the rows of all files, which say nothing about that file alone.
+            CASE WHEN cardinality(sent) > 1 OR set_of(sent[place]) IS NULL THEN rows_upload_id END
+        FROM kept_files AS kept
+        WHERE job_id = sent[place].id;
+    END LOOP;
+    PERFORM announce_wait_for_approval(new_job);
+    SELECT 'Created', new_job INTO outcome, about;
+END $$;
+COMMENT ON FUNCTION create_resend IS
+    'Creates a new delivery of a delivered job''s kept file, or of all files of its set. Any other outcome than '
+    'Created names the job that is in the way.';
+REVOKE ALL ON FUNCTION create_resend FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION create_resend TO waybill_api;

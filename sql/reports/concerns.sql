@@ -1,0 +1,262 @@
+-- Whatever waits for a person is listed for the doctor and the metrics.
+
+CREATE VIEW open_concerns AS
+SELECT kind, destination_id, job_id, subject, NULL::text AS why, NULL::uuid AS answer_id
+FROM (TABLE waiting_for_people UNION ALL TABLE awaited_statements UNION ALL TABLE unclear_answers) AS concern
+-- What a standing order is about to replace needs no person.
+WHERE (
+    kind <> 'order_blocked'
+    OR NOT EXISTS (
+        SELECT FROM export_jobs AS job, standing_order_outlook(job) AS outlook
+        WHERE job.id = job_id AND outlook.verdict = 'due'
+    )
+)
+  -- These only hold up later jobs, and a retired destination gets none.
+  AND NOT (
+      kind IN ('order_blocked', 'serial_held', 'standing_order_held', 'rows_held', 'unknown_file')
+      AND is_retired(destination_id)
+  )
+UNION ALL
+SELECT 'unknown_outcomes', destination_id, id, delivery_key, NULL, NULL
+FROM export_jobs
+WHERE status = 'OutcomeUnknown'
+UNION ALL
+SELECT 'needs_attention', id, NULL, name, attention_why, NULL
+FROM destinations
+WHERE enabled AND attention_since IS NOT NULL
+UNION ALL
+SELECT 'needs_attention', id, NULL, name, why, NULL
+FROM destinations, LATERAL (SELECT disabled_by_recovery(id) WHERE NOT enabled) AS recovery (why)
+WHERE NOT enabled AND why IS NOT NULL
+UNION ALL
+SELECT 'retired_owes', destination, NULL, subject, why, NULL
+FROM retirement_concerns()
+UNION ALL
+SELECT 'schedule_stuck', destination_id, NULL, name, repeated_clash, NULL
+FROM schedules
+WHERE repeated_clash IS NOT NULL
+UNION ALL
+SELECT kind, destination_id, job_id, subject, why, NULL
+FROM long_name_waits
+UNION ALL
+SELECT kind, destination_id, job_id, subject,
+       (
+           SELECT coalesce(
+               problem,
+               'it has ' || notices || CASE
+                   WHEN EXISTS (
+                       SELECT FROM answer_parts AS part WHERE part.answer_id = answers.id AND part.job_id IS NULL
+                   ) THEN ', and a part that is tied to no job and may be a refusal'
+                   ELSE ''
+               END
+           )
+           FROM answers
+           WHERE id = answer_id
+       ),
+       answer_id
+FROM answer_troubles
+WHERE kind <> 'answers_not_fetched' OR NOT is_retired(destination_id) OR (awaited_answers(destination_id)).files > 0
+UNION ALL
+SELECT kind, destination, NULL, subject, why, NULL
+FROM row_findings()
+WHERE is_concern;
+COMMENT ON VIEW open_concerns IS 'Everything that needs a person, apart from the problems of single files.';
+GRANT SELECT ON open_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+CREATE FUNCTION installation_health() RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    moment timestamptz := clock_timestamp();
+    -- A job that awaits an approval is not due yet.
+    -- Neither are the other files of its set, nor the jobs behind it in the order.
+    unapproved uuid[] := ARRAY(
+        SELECT coalesce(member_of, replaces_job_id, id)
+        FROM export_jobs
+        WHERE id IN (SELECT job_id FROM waiting_for_people WHERE kind IN ('approval', 'small_export'))
+    );
+    behind_approval uuid[] := ARRAY(
+        SELECT destination_id
+        FROM export_jobs
+        WHERE id = ANY (ARRAY(SELECT turn_holder(id) FROM destinations WHERE rules ? 'in_order' AND unapproved <> '{}'))
+          AND coalesce(member_of, replaces_job_id, id) = ANY (unapproved)
+    );
+BEGIN
+    RETURN jsonb_build_object(
+        'held', installation_is_held(),
+        'unsafe_settings', ARRAY(
+            SELECT name
+            FROM unnest('{fsync,full_page_writes,autovacuum}'::text[]) AS name
+            WHERE NOT current_setting(name)::boolean
+        ),
+        -- An administrator may have made only the reader's login read-only.
+        'is_read_only', EXISTS (
+            SELECT FROM pg_settings
+            WHERE name = 'default_transaction_read_only'
+              AND setting = 'on'
+              AND source NOT IN ('user', 'database user', 'client', 'session')
+        ),
+        'expiring_tokens', ARRAY(
+            SELECT format(
+                '%s (%s) %s at %sZ', name, left(id::text, 8),
+                CASE WHEN expires_at < moment THEN 'ended' ELSE 'ends' END,
+                to_char(expires_at AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS')
+            )
+            FROM api_tokens AS token
+            WHERE kind = 'token'
+              AND revoked_at IS NULL
+              AND last_used_at IS NOT NULL
+              AND expires_at < moment + interval '14 days'
+              AND NOT EXISTS (
+                  SELECT FROM api_tokens AS successor
+                  WHERE successor.kind = 'token'
+                    AND successor.name = token.name
+                    AND jsonb_path_query_array(successor.grants, '$[*].tenant')
+                        @> jsonb_path_query_array(token.grants, '$[*].tenant')
+                    AND successor.expires_at > token.expires_at
+                    AND successor.last_used_at > token.last_used_at
+              )
+        ),
+        'refused_recipients', ARRAY(
+            SELECT format('%s of the channel %s: %s', key, name, replace(value, ': ', ', '))
+            FROM webhooks, jsonb_each_text(refused_recipients)
+            WHERE types <> '{}'
+        ),
+        'destinations', ARRAY(
+            SELECT to_jsonb(jobs) || jsonb_build_object(
+                'id', id,
+                'name', name,
+                'tenant', coalesce(tenant_name, tenant_id::text),
+                'enabled', enabled,
+                'attention_why', attention_why,
+                'paused', pause_failures > 0,
+                'has_windows', rules @? '$.window[0]'
+            )
+            FROM destinations,
+                 LATERAL (
+                     SELECT count(*) FILTER (WHERE status = 'Queued') AS queued,
+                            count(*) FILTER (WHERE status = 'Running') AS running,
+                            count(*) FILTER (WHERE status = 'Delivering') AS delivering,
+                            count(*) FILTER (WHERE status = 'OutcomeUnknown') AS unknown,
+                            count(*) FILTER (WHERE status = 'Queued' AND sweep_count >= 3) AS swept_often,
+                            (
+                                array_agg(id ORDER BY greatest(created_at, not_before)) FILTER (WHERE is_due)
+                            )[1] AS oldest_queued_job,
+                            greatest(
+                                0,
+                                extract(epoch FROM moment - min(greatest(created_at, not_before)) FILTER (WHERE is_due))
+                            )::integer AS oldest_queued_seconds
+                     FROM export_jobs,
+                          LATERAL (
+                              SELECT status = 'Queued'
+                              AND destination_id <> ALL (behind_approval)
+                              AND coalesce(
+                                  member_of, replaces_job_id, export_jobs.id
+                              ) NOT IN (SELECT unnest(unapproved)) AS is_due
+                          ) AS now
+                     WHERE destination_id = destinations.id
+                       AND status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
+                 ) AS jobs
+            ORDER BY name
+        ),
+        'channels', ARRAY(
+            SELECT to_jsonb(live) || jsonb_build_object(
+                'name', known.name,
+                'dead', (
+                    SELECT count(*) FROM outbox_claims WHERE channel = known.name AND dead_lettered_at IS NOT NULL
+                ),
+                'reclaimed', (
+                    SELECT count(*)
+                    FROM outbox_claims
+                    WHERE channel = known.name AND claims - failures > 1 AND ready_at > moment - interval '1 hour'
+                )
+            )
+            FROM (
+                SELECT 'broker' AS name UNION ALL SELECT kind || ':' || name FROM webhooks WHERE types <> '{}'
+            ) AS known,
+                 LATERAL (
+                     SELECT count(*) FILTER (WHERE ready_at <= moment) AS ready,
+                            count(*) FILTER (WHERE failures > 0) AS retrying,
+                            count(*) FILTER (WHERE expires_at < moment) AS expired,
+                            greatest(0, extract(epoch FROM moment - min(ready_at)))::integer AS oldest_ready_seconds,
+                            -- A receiver that keeps asking to wait causes no failure, and its entries are never ready
+                            -- for long.
+                            greatest(
+                                0,
+                                extract(
+                                    epoch
+                                    FROM moment - min(
+                                        CASE
+                                            WHEN channel <> 'broker' THEN (
+                                                SELECT created_at
+                                                FROM outbox
+                                                WHERE message_id = outbox_claims.message_id
+                                            )
+                                        END
+                                    )
+                                )
+                            )::integer AS oldest_unsent_seconds
+                     FROM outbox_claims
+                     WHERE channel = known.name AND finished_at IS NULL AND dead_lettered_at IS NULL
+                 ) AS live
+        )
+    );
+END $$;
+COMMENT ON FUNCTION installation_health IS
+    'Counts of what is under way or stuck. It reads nothing that has ended well.';
+REVOKE ALL ON FUNCTION installation_health FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION installation_health TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
+
+CREATE VIEW awaited_statements AS
+SELECT 'standing_order_held'::text AS kind, id AS destination_id, NULL::uuid AS job_id,
+       'standing order'::text AS subject
+FROM destinations
+WHERE id IN (SELECT destination_id FROM standing_orders) AND standing_order_is_held(id)
+UNION ALL
+SELECT 'unknown_file', job.destination_id, job.id, file.name
+FROM destinations AS destination
+JOIN export_jobs AS job
+    ON job.destination_id = destination.id AND job.status = 'Failed' AND job.failure_reason = 'FinalNameOccupied'
+CROSS JOIN LATERAL blocking_file(job) AS file
+WHERE destination.contract ->> 'overwrites_last' IS NOT NULL AND file.adopted_by IS NULL AND NOT file.overtaken
+UNION ALL
+SELECT 'rows_held', destination_id, NULL,
+       CASE why
+           WHEN 'restored' THEN 'rows that left after the backup'
+           ELSE 'rows that were sent or written off earlier'
+       END
+FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL) AS keyed,
+     why_rows_wait(destination_id) AS why
+WHERE why IN ('restored', 'earlier_files')
+  AND (why = 'restored' OR (SELECT enabled FROM destinations WHERE id = destination_id))
+  -- After a recovery, the hosts end this wait by themselves, once they have read the partner's answers.
+  AND NOT (
+      why = 'restored'
+      AND NOT installation_is_held()
+      AND EXISTS (
+          SELECT FROM recovered_losses
+          JOIN accepted_losses ON id = loss_id
+          WHERE destination_id = ANY (awaits_answers) AND recorded_at > statement_timestamp() - interval '1 hour'
+      )
+  );
+COMMENT ON VIEW awaited_statements IS
+    'Standing orders that must be given again after a restore, files that block a destination until they are adopted '
+    'or removed, and records of rows that a person must confirm. Its columns are those of the view waiting_for_people.';
+GRANT SELECT ON awaited_statements TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE VIEW long_name_waits AS
+SELECT 'name_taken' AS kind, job.destination_id, job.id AS job_id, owed_key(job) AS subject, file ->> 'why' AS why
+FROM name_waits AS wait
+JOIN export_jobs AS job ON job.id = wait.job_id
+JOIN destinations ON destinations.id = job.destination_id
+WHERE job.status = 'Queued'
+  AND enabled
+  AND file IS NOT NULL
+  AND wait.attempt_count = job.attempt_count
+  AND since < clock_timestamp() - interval '1 hour'
+  AND job_ahead_for_name(job, wait.name) IS NULL;
+COMMENT ON VIEW long_name_waits IS
+    'The first job of each line, once it has waited an hour for the partner to take our previous file.';
+GRANT SELECT ON long_name_waits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;

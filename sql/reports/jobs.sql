@@ -1,0 +1,161 @@
+-- Policy decides in Rust whether a job may run. This file gathers the facts that it reads, and decides nothing.
+
+CREATE FUNCTION job_conditions(job export_jobs) RETURNS jsonb
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT jsonb_strip_nulls(
+            jsonb_build_object(
+                'now', clock_timestamp(),
+                'not_after', CASE
+                    WHEN job.replaces_job_id IS NULL OR job.standing_order_id IS NOT NULL THEN key.not_after
+                END,
+                'deadline', key.deadline,
+                'deadline_missed', key.deadline_missed,
+                'is_asked_to_wait', destination.asked_wait_until > clock_timestamp(),
+                'rows', job.row_count,
+                'piece_of', job.piece_of,
+                'pieces', CASE WHEN key.last_piece IS NOT NULL THEN public.describe_pieces(job) END,
+                'upload', public.describe_upload(key.upload_id),
+                'keeping', coalesce(
+                    (destination.rules -> 'keeping') || key.carried_rules, destination.rules -> 'keeping',
+                    key.carried_rules
+                ),
+                'keyed', public.row_conditions(job, destination.rules),
+                'small', (
+                    SELECT to_jsonb(small)
+                    FROM public.small_exports AS small
+                    WHERE job_id = job.id AND version = job.version
+                ),
+                'serial', turn.serial,
+                'released_by', turn.released_by,
+                'order', CASE
+                    WHEN destination.rules ? 'in_order' THEN jsonb_build_object(
+                        'serial_held', public.serial_is_held(destination.id),
+                        'holds_up', EXISTS (
+                            SELECT FROM public.export_jobs
+                            WHERE id = public.turn_holder(destination.id)
+                              AND delivery_key = job.delivery_key
+                              AND status NOT IN ('Queued', 'Running', 'Delivering')
+                        ),
+                        'ahead', (
+                            SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'status', status)
+                            -- Outside a subquery, the planner would call the function, also where no order is kept.
+                            FROM public.export_jobs
+                            WHERE job.status = 'Queued' AND id = (SELECT public.job_ahead(job))
+                        )
+                    )
+                END
+            ) || public.kept_file_conditions(job)
+        ) || public.name_wait_conditions(job)
+        FROM public.deliveries AS key
+        JOIN public.destinations AS destination ON destination.id = job.destination_id
+        LEFT JOIN public.turns AS turn ON turn.original_job_id = coalesce(job.member_of, key.original_job_id)
+        WHERE key.tenant_id = job.tenant_id AND key.delivery_key = job.delivery_key
+    );
+END $$;
+COMMENT ON FUNCTION job_conditions IS 'What applies to a job besides the terms in its row.';
+
+CREATE FUNCTION claim_obstacles(job export_jobs) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN jsonb_build_object(
+        'is_held', job_is_held(job),
+        'rate', (
+            SELECT to_jsonb(one) FROM exhausted_rates(job.destination_id) AS one ORDER BY has_room_at DESC LIMIT 1
+        ),
+        'sessions', exhausted_sessions(job.destination_id, NULL),
+        'own_query_is_served', (
+            SELECT EXISTS (
+                SELECT FROM served_versions AS served
+                JOIN destination_versions AS version USING (destination_id, digest)
+                WHERE destination_id = job.destination_id
+                  AND version.query_digest = bound.query_digest
+                  AND is_still_served(served)
+            )
+            FROM scheduled_jobs AS bound
+            WHERE job_id = job.id AND awaits_query_approval(bound)
+        ),
+        'has_only_other_bundles', (
+            SELECT coalesce(bool_and(in_force_since IS NULL), false)
+            FROM served_versions AS served
+            JOIN destination_versions USING (destination_id, digest)
+            WHERE destination_id = job.destination_id AND is_still_served(served)
+        )
+    );
+END $$;
+COMMENT ON FUNCTION claim_obstacles IS
+    'What would keep any host from claiming a queued job that policy allows. It takes no lock, so it serves only to '
+    'tell people.';
+REVOKE ALL ON FUNCTION claim_obstacles FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION claim_obstacles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE FUNCTION kept_file_conditions(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    kept jsonb := public.describe_kept_file(own.id);
+    of_set uuid;
+BEGIN
+    IF kept IS NULL AND own.replaces_job_id IS NULL AND own.status IN ('Queued', 'Running') THEN
+        RETURN '{}';
+    END IF;
+    of_set := public.set_of(own);
+    RETURN jsonb_build_object(
+        'kept', kept,
+        'reference', public.reference_of(own),
+        'checksum_to_approve', encode(public.checksum_to_approve(own), 'hex'),
+        'replacement_has_file', own.status NOT IN ('Queued', 'Running')
+            AND EXISTS (SELECT FROM public.file_for_replacement(own.tenant_id, own.delivery_key)),
+        'resends', (
+            SELECT jsonb_build_object(
+                'job', id,
+                'delivery_key', delivery_key,
+                'reason', (
+                    SELECT resend_reason
+                    FROM public.deliveries
+                    WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+                )
+            )
+            FROM public.export_jobs
+            WHERE id = own.resends
+        ),
+        'resent_by', ARRAY(
+            SELECT jsonb_build_object(
+                'job', (job).id,
+                'delivery_key', (job).delivery_key,
+                'status', (job).status,
+                'by', resend.created_by
+            )
+            FROM public.export_jobs AS resend,
+                 LATERAL (SELECT job FROM public.jobs_of_set(resend.id) ORDER BY place DESC LIMIT 1) AS now
+            WHERE resend.resends = coalesce(own.resends, own.replaces_job_id, own.id)
+              AND resend.replaces_job_id IS NULL
+              AND (own.resends IS NULL OR public.follows_resend(resend, own))
+            ORDER BY resend.created_at
+        ),
+        'set', CASE
+            WHEN of_set IS NOT NULL THEN (
+                SELECT jsonb_build_object(
+                    'job', of_set,
+                    'place', max(place) FILTER (WHERE (job).delivery_key = own.delivery_key),
+                    'has_begun', public.set_has_begun(of_set),
+                    'given_up_by', public.set_given_up_by(of_set),
+                    'files', jsonb_agg(
+                        jsonb_build_object(
+                            'job', (job).id,
+                            'delivery_key', (job).delivery_key,
+                            'status', (job).status,
+                            'failure_reason', (job).failure_reason,
+                            'is_forgotten', (job).delivery_forgotten,
+                            'reference', public.reference_of(job),
+                            'kept', public.describe_kept_file((job).id)
+                        )
+                        ORDER BY place
+                    )
+                )
+                FROM public.jobs_of_set(of_set)
+            )
+        END
+    );
+END $$;
+COMMENT ON FUNCTION kept_file_conditions IS 'What a kept file, a resend and a set add to a job''s conditions.';

@@ -1,0 +1,202 @@
+-- The files of a set leave in their order, and a set is stopped wholly or not at all.
+
+CREATE FUNCTION set_of(job export_jobs) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN coalesce(
+        job.member_of,
+        (SELECT member_of FROM public.export_jobs WHERE member_of = coalesce(job.replaces_job_id, job.id) LIMIT 1)
+    );
+END $$;
+COMMENT ON FUNCTION set_of IS
+    'The original job of the set to which this job belongs, as a member or as the set''s own job. Null outside a set.';
+
+CREATE FUNCTION owed_key(job export_jobs) RETURNS text LANGUAGE sql STABLE
+RETURN coalesce((SELECT delivery_key FROM export_jobs WHERE id = (job).member_of), (job).delivery_key);
+COMMENT ON FUNCTION owed_key IS
+    'The key under which people see the delivery of a job. For a member, it is the key of its set.';
+
+CREATE FUNCTION jobs_of_set(of_set uuid) RETURNS TABLE (place integer, job export_jobs) LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN QUERY
+    SELECT
+        (
+            row_number() OVER (
+                ORDER BY (
+                    SELECT position_in_set
+                    FROM public.deliveries
+                    WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key
+                ) NULLS LAST
+            )
+        )::integer,
+        (
+            SELECT one
+            FROM public.export_jobs AS one
+            WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key
+            ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1
+        )
+    FROM (
+        SELECT tenant_id, delivery_key
+        FROM public.export_jobs
+        WHERE member_of = of_set AND replaces_job_id IS NULL
+        UNION ALL
+        SELECT tenant_id, delivery_key
+        FROM public.export_jobs
+        WHERE id = of_set
+    ) AS original
+    ORDER BY 1;
+END $$;
+COMMENT ON FUNCTION jobs_of_set IS 'For each file of a set, in order, the job that says how that file stands.';
+
+CREATE FUNCTION add_member(own export_jobs, of_set uuid, place integer, resent uuid) RETURNS uuid LANGUAGE plpgsql AS $$
+DECLARE
+    member uuid := gen_random_uuid();
+    -- No key that a person gives has a slash.
+    key text := own.delivery_key || '/' || place;
+BEGIN
+    INSERT INTO deliveries (
+        tenant_id, delivery_key, original_job_id, not_after, partner_key, position_in_set, resend_reason
+    )
+    SELECT tenant_id, key, member,
+           CASE WHEN own.replaces_job_id IS NULL OR own.standing_order_id IS NOT NULL THEN not_after END,
+           coalesce(partner_key, delivery_key), place, resend_reason
+    FROM deliveries
+    WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key;
+    INSERT INTO export_jobs (
+        id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, woken_at,
+        known_system, known_timeline, trace_parent, member_of, resends
+    )
+    SELECT member, own.tenant_id, 'Queued', 1, own.destination_id, own.scope, own.priority, key, own.created_by,
+           clock_timestamp(), system, timeline, own.trace_parent, of_set, resent
+    FROM database_history();
+    PERFORM wake_job(member);
+    RETURN member;
+END $$;
+COMMENT ON FUNCTION add_member IS 'Creates the job that sends one file of a set.';
+REVOKE ALL ON FUNCTION add_member FROM PUBLIC;
+
+CREATE FUNCTION set_has_begun(of_set uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM public.export_jobs AS member
+        WHERE member_of = of_set
+          AND (delivery_authorized_at IS NOT NULL OR delivery_forgotten)
+          AND (public.arrival_of(member)).arrival <> 'never'
+    );
+END $$;
+COMMENT ON FUNCTION set_has_begun IS 'True if a member of the set has reached the partner, or may have.';
+
+CREATE FUNCTION set_has_ended(of_set uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM public.jobs_of_set(of_set)
+                   WHERE (job).status IN ('Canceled', 'Rejected', 'Stopped') OR (job).stop_request_id IS NOT NULL);
+END $$;
+COMMENT ON FUNCTION set_has_ended IS 'True if a file of the set will never leave, so that the set cannot be completed.';
+
+CREATE FUNCTION set_given_up_by(of_set uuid) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_set);
+BEGIN
+    RETURN (
+        SELECT person
+        FROM (
+            SELECT requested_by, recorded_at
+            FROM export_jobs AS one
+            JOIN cancellation_requests AS request ON request.tenant_id = one.tenant_id AND request.job_id = one.id
+            WHERE one.tenant_id = own.tenant_id AND one.delivery_key = own.delivery_key
+            UNION ALL
+            SELECT dismissed_by, closed_at
+            FROM problems
+            WHERE tenant_id = own.tenant_id
+              AND delivery_key = own.delivery_key
+              AND closed_as = 'dismissed'
+              AND state = 'failed'
+        ) AS said (person, at)
+        -- A person's replacement afterwards is the later word.
+        WHERE NOT EXISTS (
+            SELECT FROM jobs_of_set(of_set)
+            WHERE (job).replaces_job_id IS NOT NULL AND (job).standing_order_id IS NULL AND (job).created_at > said.at
+        )
+        ORDER BY at DESC LIMIT 1
+    );
+END $$;
+COMMENT ON FUNCTION set_given_up_by IS
+    'The person who has canceled or dismissed a set. It then ends as soon as one of its files has failed.';
+REVOKE ALL ON FUNCTION set_given_up_by FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION set_given_up_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+CREATE FUNCTION cancel_part(job export_jobs, person text, why text) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    request uuid := gen_random_uuid();
+BEGIN
+    INSERT INTO public.cancellation_requests (
+        tenant_id, id, job_id, requested_by, reason, outcome, found_status, found_attempt_id, found_attempt_count,
+        found_delivery_authorized_at
+    )
+    VALUES (
+        job.tenant_id, request, job.id, person, why,
+        CASE job.status
+            WHEN 'Queued' THEN 'CanceledWhileQueued'
+            WHEN 'Running' THEN 'StopRequested'
+            ELSE 'AlreadyEnded'
+        END,
+        job.status, job.attempt_id, job.attempt_count, job.delivery_authorized_at
+    );
+    IF job.status = 'Queued' THEN
+        UPDATE public.export_jobs SET status = 'Canceled', cancellation_request_id = request WHERE id = job.id;
+    ELSIF job.status = 'Running' THEN
+        UPDATE public.export_jobs SET stop_request_id = request WHERE id = job.id;
+    END IF;
+END $$;
+COMMENT ON FUNCTION cancel_part IS
+    'Cancels a member with its set, or a piece with its run. The caller holds the job''s lock.';
+
+CREATE FUNCTION cancel_members(named uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+    of_set uuid := (SELECT public.set_of(one) FROM public.export_jobs AS one WHERE id = named AND member_of IS NULL);
+BEGIN
+    IF of_set IS NULL THEN
+        RETURN public.cancel_pieces(named, person, why);
+    END IF;
+    -- Cutoff 2 of a member waits for these locks, or the next statement sees it.
+    PERFORM FROM public.export_jobs WHERE member_of = of_set ORDER BY id FOR NO KEY UPDATE;
+    IF public.set_has_begun(of_set) THEN
+        PERFORM public.wake_set(of_set);
+        RETURN 'TooLate';
+    ELSIF EXISTS (SELECT FROM public.export_jobs AS one WHERE member_of = of_set AND public.job_is_held(one)) THEN
+        RETURN 'HistoryUnknown';
+    END IF;
+    PERFORM public.cancel_part(member, person, why) FROM public.export_jobs AS member
+    WHERE member_of = of_set AND status IN ('Queued', 'Running') AND stop_request_id IS NULL;
+    RETURN 'Done';
+END $$;
+COMMENT ON FUNCTION cancel_members IS
+    'Cancels all members of a set, or none. The caller holds the lock of the set''s own job.';
+
+CREATE FUNCTION wake_set(of_set uuid) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    PERFORM wake_job(id)
+    FROM (SELECT (job).id FROM jobs_of_set(of_set) WHERE (job).status = 'Queued' ORDER BY place LIMIT 1) AS next;
+END $$;
+COMMENT ON FUNCTION wake_set IS 'Wakes the first queued job of a set. When that job ends, it wakes the next.';
+REVOKE ALL ON FUNCTION wake_set FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION wake_set TO waybill_api;
+
+CREATE FUNCTION advance_set(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    of_set uuid := set_of(changed);
+BEGIN
+    IF changed.piece_of IS NOT NULL THEN
+        PERFORM end_piece(changed, former.status);
+    END IF;
+    -- A job that returns to the queue has its own wake-up, with its own delay.
+    -- The set's job returns once it has built the files.
+    IF of_set IS NOT NULL AND (changed.status <> 'Queued' OR (changed.member_of IS NULL AND NOT set_has_begun(of_set)))
+    THEN
+        PERFORM wake_set(of_set);
+    END IF;
+END $$;
+COMMENT ON FUNCTION advance_set IS 'Lets a set or a run go on when one of its jobs ends.';
+REVOKE ALL ON FUNCTION advance_set FROM PUBLIC;

@@ -1,0 +1,144 @@
+-- The status of the pieces of a divided run, and how they end or are canceled.
+
+CREATE FUNCTION standing_of_piece(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF job.status <> 'Failed' THEN
+        RETURN CASE WHEN job.status = 'Completed' THEN 'delivered' WHEN job.status = 'OutcomeUnknown' THEN 'unknown'
+                    WHEN job.status IN ('Queued', 'Running', 'Delivering') THEN 'under_way'
+                    WHEN job.rejection ->> 'code' = 'rows_moved_on' THEN 'postponed' ELSE 'unsent' END;
+    ELSIF EXISTS (
+        SELECT FROM export_jobs AS one
+        WHERE tenant_id = job.tenant_id
+          AND delivery_key = job.delivery_key
+          AND (
+              created_at > job.created_at
+              OR EXISTS (
+                  SELECT FROM cancellation_requests
+                  WHERE tenant_id = one.tenant_id AND job_id = one.id AND recorded_at > job.created_at
+                  OFFSET 0
+              )
+          )
+    )
+       OR EXISTS (
+           SELECT FROM problems
+           WHERE tenant_id = job.tenant_id
+             AND delivery_key = job.delivery_key
+             AND job_id = job.id
+             AND closed_as = 'dismissed'
+             AND state = 'failed'
+       )
+    THEN
+        RETURN 'unsent';
+    END IF;
+    -- A purge removes the event, and passes over a piece that needs a person.
+    RETURN CASE
+        WHEN job.purged_at IS NOT NULL
+            OR EXISTS (
+                SELECT FROM export_attempt_events
+                WHERE job_id = job.id
+                  AND attempt_id = job.attempt_id
+                  AND kind = 'Finished'
+                  AND detail @? '$.**.was_unavailable'
+            )
+                AND job.failure_reason = 'NotDelivered'
+                AND NOT EXISTS (SELECT FROM job_answers WHERE job_id = job.id AND result = 'refused')
+        THEN 'postponed'
+        ELSE 'failed'
+    END;
+END $$;
+COMMENT ON FUNCTION standing_of_piece IS
+    'delivered, unknown, under_way, failed (it keeps its rows until a person decides), postponed (its rows go into a '
+    'later piece, as when an API was busy) or unsent (given up, replaced or too late).';
+REVOKE ALL ON FUNCTION standing_of_piece FROM PUBLIC;
+
+CREATE FUNCTION is_left_to_its_run(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    piece export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+BEGIN
+    RETURN piece.piece_of IS NOT NULL AND standing_of_piece(piece) = 'postponed'
+       AND EXISTS (SELECT FROM jobs_of_set(piece.piece_of) WHERE (job).status IN ('Queued', 'Running'));
+END $$;
+COMMENT ON FUNCTION is_left_to_its_run IS
+    'True of a failed piece that needs nobody, because its run will send its rows again.';
+REVOKE ALL ON FUNCTION is_left_to_its_run FROM PUBLIC;
+
+CREATE FUNCTION is_of_piece(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (SELECT piece_of FROM public.export_jobs WHERE id = batch.job_id) IS NOT NULL;
+END $$;
+COMMENT ON FUNCTION is_of_piece IS
+    'True of the batch of a piece. It keeps its entries when its rows return, because they lead to its debts.';
+REVOKE ALL ON FUNCTION is_of_piece FROM PUBLIC;
+
+CREATE FUNCTION is_queued_piece(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN coalesce(
+        (SELECT piece_of IS NOT NULL AND status = 'Queued' FROM public.export_jobs WHERE id = named), false
+    );
+END $$;
+COMMENT ON FUNCTION is_queued_piece IS
+    'No row of such a job''s batch has arrived or returned. It only saves time, where thousands of pieces wait.';
+REVOKE ALL ON FUNCTION is_queued_piece FROM PUBLIC;
+
+CREATE FUNCTION end_piece(piece export_jobs, was text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    -- The next build would find the same, but every report until then would have to ask about each piece.
+    UPDATE row_batches SET is_open = false
+    WHERE (was, piece.status) = ('Delivering', 'Completed')
+      AND id = (SELECT id FROM row_batches WHERE job_id = piece.id AND held = '{[0,)}' FOR NO KEY UPDATE SKIP LOCKED);
+    -- A cancellation wakes the run once, however many pieces it ends.
+    PERFORM wake_set(piece.piece_of)
+    WHERE piece.status NOT IN ('Queued', 'Canceled') AND NOT has_queued_piece(piece.piece_of);
+END $$;
+COMMENT ON FUNCTION end_piece IS 'Closes the batch of a delivered piece, and wakes the run after its last piece.';
+REVOKE ALL ON FUNCTION end_piece FROM PUBLIC;
+
+CREATE FUNCTION has_queued_piece(run uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET enable_bitmapscan = off AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM export_jobs WHERE piece_of = run AND status = 'Queued');
+END $$;
+COMMENT ON FUNCTION has_queued_piece IS 'True if a piece of the run is in the queue. Its plan stops at the first one.';
+REVOKE ALL ON FUNCTION has_queued_piece FROM PUBLIC;
+
+CREATE FUNCTION pieces_have_begun(run uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM public.export_jobs AS piece
+        WHERE piece_of = run
+          AND (delivery_authorized_at IS NOT NULL OR delivery_forgotten)
+          AND (public.arrival_of(piece)).arrival <> 'never'
+    );
+END $$;
+COMMENT ON FUNCTION pieces_have_begun IS 'True if a piece of the run has reached the partner, or may have.';
+
+CREATE FUNCTION cancel_pieces(named uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+    own public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = named);
+    run uuid := coalesce(own.replaces_job_id, named);
+BEGIN
+    PERFORM public.wake_set(own.piece_of) WHERE own.piece_of IS NOT NULL;
+    IF NOT EXISTS (SELECT FROM public.export_jobs WHERE piece_of = run) THEN
+        RETURN 'Done';
+    END IF;
+    -- Cutoff 2 of a piece waits for these locks, or the next statement sees it.
+    PERFORM FROM public.export_jobs
+    WHERE piece_of = run AND status IN ('Queued', 'Running', 'Failed')
+    ORDER BY id
+    FOR NO KEY UPDATE;
+    IF EXISTS (
+        SELECT FROM public.export_jobs AS one
+        WHERE piece_of = run AND status IN ('Queued', 'Running') AND public.job_is_held(one)
+    ) THEN
+        RETURN 'HistoryUnknown';
+    END IF;
+    -- A piece that has failed after its publish stays a problem, so that it is never called canceled.
+    PERFORM public.cancel_part(one, person, why) FROM public.export_jobs AS one
+    WHERE piece_of = run AND stop_request_id IS NULL
+      AND (status IN ('Queued', 'Running') OR (status = 'Failed' AND (public.arrival_of(one)).arrival = 'never'));
+    PERFORM public.wake_set(run);
+    RETURN CASE WHEN public.pieces_have_begun(run) THEN 'TooLate' ELSE 'Done' END;
+END $$;
+COMMENT ON FUNCTION cancel_pieces IS
+    'Cancels those pieces of a run that have not left. TooLate says that others have, or may have. The caller holds '
+    'the lock of the named job.';

@@ -1,0 +1,164 @@
+-- A retired destination has no schedules, expects no files and takes no new jobs. What it owes stays visible.
+
+CREATE FUNCTION awaited_answers(destination uuid, OUT files bigint, OUT until timestamptz) LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    SELECT count(DISTINCT job_id), max(ends_at)
+    INTO files, until
+    FROM (
+        SELECT job AS job_id, sent_at + period AS ends_at
+        FROM public.answer_waits(destination, NULL, statement_timestamp())
+        WHERE lacks_answer OR is_silent
+        UNION ALL
+        SELECT job_id, looks.until
+        FROM public.looks
+        WHERE ended_at IS NULL
+          AND destination_id = destination
+          AND purpose = 'acknowledgment'
+          AND looks.until > statement_timestamp()
+    ) AS awaited
+    WHERE (SELECT status FROM public.export_jobs WHERE id = job_id) = 'Completed';
+END $$;
+COMMENT ON FUNCTION awaited_answers IS
+    'How many delivered files the partner may still answer within the agreed time, and when the last of those times '
+    'ends.';
+
+CREATE FUNCTION still_owed(destination uuid) RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT jsonb_build_object(
+            'open_jobs', (
+                SELECT count(*)
+                FROM export_jobs
+                WHERE destination_id = destination AND status IN ('Queued', 'Running', 'Delivering')
+            ),
+            'unknown_outcomes', (
+                SELECT count(*) FROM export_jobs WHERE destination_id = destination AND status = 'OutcomeUnknown'
+            ),
+            'problems', (
+                SELECT count(*)
+                FROM open_problems
+                WHERE destination_id = destination AND needs_person AND state <> 'unknown'
+            ),
+            'rows', (SELECT count(*) FROM owed_at(destination)),
+            'open_periods', (
+                SELECT count(*) FROM open_periods WHERE destination_id = destination AND closed_at IS NULL
+            ),
+            'awaited_answers', files,
+            'answers_until', until,
+            'last_runs', ARRAY(
+                SELECT jsonb_build_object('schedule', name, 'at', last_occurrence)
+                FROM (
+                    SELECT name, last_occurrence
+                    FROM schedules
+                    WHERE destination_id = destination
+                    UNION ALL
+                    SELECT name, last_occurrence
+                    FROM removed_schedules
+                    WHERE destination_id = destination
+                      AND (
+                          NOT closed
+                          OR chain IN (SELECT unnest(chains) FROM retirements WHERE destination_id = destination)
+                      )
+                ) AS known
+                ORDER BY name
+            )
+        )
+        FROM awaited_answers(destination)
+    );
+END $$;
+COMMENT ON FUNCTION still_owed IS 'What is unfinished between us and a destination''s partner.';
+REVOKE ALL ON FUNCTION still_owed FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION still_owed TO waybill_api;
+
+CREATE FUNCTION retire_destination(destination uuid, person text, reason text) RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    tenant uuid;
+    definitions jsonb;
+    owed jsonb;
+BEGIN
+    -- The scheduler and the registrar lock this row too.
+    -- A job that another request creates at this very moment waits, and is a concern.
+    SELECT tenant_id INTO STRICT tenant FROM destinations WHERE id = destination FOR UPDATE;
+    IF NOT is_retired(destination) THEN
+        UPDATE destinations SET enabled = false WHERE id = destination;
+        definitions := (SELECT jsonb_agg(definition) FROM schedules WHERE destination_id = destination);
+        PERFORM follow_schedules(destination, '[]');
+        WITH ended AS (
+            UPDATE removed_schedules SET closed = true WHERE destination_id = destination AND NOT closed RETURNING chain
+        ),
+        unexpected AS (DELETE FROM expected_files WHERE destination_id = destination RETURNING definition)
+        INSERT INTO retirements (destination_id, chains, schedules, expected)
+        VALUES (destination, ARRAY(TABLE ended), definitions, (TABLE unexpected));
+    END IF;
+    owed := still_owed(destination);
+    INSERT INTO audit (tenant_id, actor, action, target, detail)
+    VALUES (
+        tenant, person, 'retire_destination', destination::text, jsonb_build_object('reason', reason, 'owed', owed)
+    );
+    RETURN owed;
+END $$;
+COMMENT ON FUNCTION retire_destination IS
+    'Retires a destination, and records and returns what is still owed. Its schedules keep their positions.';
+REVOKE ALL ON FUNCTION retire_destination FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION retire_destination TO waybill_api;
+
+CREATE FUNCTION end_retirement() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    ended retirements;
+BEGIN
+    DELETE FROM retirements WHERE destination_id = NEW.id RETURNING * INTO ended;
+    IF FOUND THEN
+        UPDATE removed_schedules SET closed = false WHERE chain = ANY (ended.chains);
+        PERFORM follow_schedules(NEW.id, ended.schedules);
+        PERFORM follow_expected_files(NEW.id, ended.expected);
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION end_retirement IS
+    'Gives a destination that is enabled again its schedules and expected files back. Each schedule goes on where its '
+    'last period ended.';
+
+CREATE TRIGGER end_retirement AFTER UPDATE OF enabled ON destinations FOR EACH ROW
+    WHEN (NEW.enabled AND NOT OLD.enabled) EXECUTE FUNCTION end_retirement();
+
+CREATE FUNCTION retirement_concerns() RETURNS TABLE (destination uuid, subject text, why text)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp STABLE ROWS 10 AS $$
+BEGIN
+    RETURN QUERY
+    SELECT id, concern.subject, concern.why
+    FROM retirements
+    JOIN destinations AS retired ON id = destination_id,
+        LATERAL (
+            VALUES (
+                'queued jobs', 'they wait until they are given up, or the partner is resumed',
+                EXISTS (SELECT FROM export_jobs WHERE destination_id = retired.id AND status = 'Queued')
+            ),
+                   ('owed rows', 'no next file will take them', EXISTS (SELECT FROM owed_at(retired.id))),
+                   (
+                       'open periods', 'their runs got no job',
+                       EXISTS (SELECT FROM open_periods WHERE destination_id = retired.id AND closed_at IS NULL)
+                   ),
+                   (
+                       'awaited answers',
+                       'a refusal would go unseen, because '
+                           || coalesce(attention_why, 'no running host has the bundle'),
+                       (
+                           attention_since IS NOT NULL
+                           OR NOT EXISTS (
+                               SELECT FROM served_versions AS served
+                               WHERE destination_id = retired.id AND is_still_served(served)
+                           )
+                       )
+                       AND (awaited_answers(retired.id)).files > 0
+                   )
+        ) AS concern (subject, why, applies)
+    WHERE applies;
+END $$;
+COMMENT ON FUNCTION retirement_concerns IS
+    'What retired destinations still owe, and what would otherwise wait in silence.';
+REVOKE ALL ON FUNCTION retirement_concerns FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION retirement_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;

@@ -1,0 +1,28 @@
+-- A job's new state is announced, and so is evidence against its outcome.
+
+CREATE FUNCTION announce_state(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM announce(
+        CASE WHEN job.status IN ('Queued', 'Running', 'Delivering') THEN 'job.' || lower(job.status)
+             WHEN job.status = 'OutcomeUnknown' THEN 'job.outcome_unknown'
+             ELSE 'job.ended' END,
+        job.tenant_id, job.destination_id, job.id,
+        jsonb_strip_nulls(jsonb_build_object(
+            'status', job.status, 'failure_reason', job.failure_reason, 'delivery_key', job.delivery_key,
+            'member_of', job.member_of, 'piece_of', job.piece_of, 'resends', job.resends,
+            'awaits_standing_order', CASE WHEN job.status = 'Failed' THEN awaits_standing_order(job) END)));
+END $$;
+COMMENT ON FUNCTION announce_state IS 'Writes the event for the state that a job has.';
+REVOKE ALL ON FUNCTION announce_state FROM PUBLIC;
+
+CREATE FUNCTION announce_contradiction(job uuid, why text) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    PERFORM announce('job.contradicted', tenant_id, destination_id, id,
+                     jsonb_build_object('status', status, 'delivery_key', delivery_key, 'why', why))
+    FROM export_jobs WHERE id = job AND NOT was_misread(job, why);
+    RETURN FOUND;
+END $$;
+COMMENT ON FUNCTION announce_contradiction IS 'Announces that evidence speaks against a recorded outcome.';
+REVOKE ALL ON FUNCTION announce_contradiction FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION announce_contradiction TO waybill_reconciler;

@@ -1,0 +1,25 @@
+-- An event that needs a person opens a problem.
+
+CREATE FUNCTION open_problem() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = NEW.job_id);
+BEGIN
+    -- Neither a deadline that passes nor the end of the rest of a set brings back what a person has dismissed.
+    IF (NEW.type = 'job.deadline_missed' OR own.rejection ->> 'code' = 'set_incomplete')
+       AND (SELECT state FROM file_state(NEW.tenant_id, owed_key(own))) IN ('dismissed', 'delivered') THEN
+        RETURN NULL;
+    END IF;
+    -- The update locks the row, so that the problem is not closed for the state that the delivery had before.
+    INSERT INTO problems (tenant_id, destination_id, delivery_key)
+    VALUES (NEW.tenant_id, NEW.destination_id, owed_key(own))
+    ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE
+    SET raised_at = excluded.raised_at, is_about_rows = false;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION open_problem IS 'Opens a problem for the delivery that an event is about, unless one is open.';
+
+CREATE TRIGGER open_problem AFTER INSERT ON events FOR EACH ROW
+WHEN (NEW.type IN ('job.outcome_unknown', 'job.contradicted', 'job.deadline_missed')
+      OR (NEW.type = 'job.ended' AND NEW.detail ->> 'status' IN ('Failed', 'Rejected')))
+EXECUTE FUNCTION open_problem();
