@@ -150,7 +150,7 @@ export async function phoneCall(page) {
   await open(page, 'PO-4712');
   const answer = await act(page, 'Request cancellation', { Reason: 'Ordered twice' }, /^Requested\./);
   assert.doesNotMatch(answer, /(is|was) canceled/i);
-  await becomes(page, 'Canceled');
+  await becomes(page, 'Closed');
   await follow(page, 'Audit');
   await page.getByRole('row', { name: /admin settle the outcome PO-4711 harbor Their clerk.* settled/ }).waitFor();
   await page.getByRole('row', { name: /admin cancel job PO-4712 harbor Ordered twice stop requested/ }).waitFor();
@@ -202,7 +202,7 @@ export async function cancellations(page) {
   const [, seen, unseen, gone] = await Promise.all(['plain', 'seen', 'unseen', 'gone'].map((key) => queue(page, key)));
   await open(page, 'plain');
   await act(page, 'Cancel the job', { Reason: HOSTILE });
-  await becomes(page, 'Canceled');
+  await becomes(page, 'Closed');
   await unfold(page, 'Requests');
   await sees(page.locator('tbody'), HOSTILE);
 
@@ -265,7 +265,10 @@ export async function decisions(page) {
   await page.goto('/');
   await sees(inbox(page), 'fsync is off');
   const rows = inbox(page).getByRole('listitem');
-  assert.match((await rows.allInnerTexts()).join(' '), /^Failed\s+acme, unsent.*Rejected\s+acme, late.*Finding/s);
+  assert.match(
+    (await rows.allInnerTexts()).join(' '),
+    /^Failed\s+acme, unsent.*Failed\s+acme, late.*It was rejected.*Finding/s,
+  );
   await fitsEachScreen(page, 'inbox');
   const finding = rows.filter({ hasText: 'fsync is off' });
   await press(finding, 'Snooze…');
@@ -294,7 +297,7 @@ export async function decisions(page) {
   await search(page, 'late');
   await page.getByRole('checkbox', { name: 'Select all' }).check();
   await act(page, 'Give up', { Reason: 'Too late' }, /^Done for 1 of 2 jobs.*nothing to give up.*no longer needs/s);
-  await page.getByRole('row', { name: /acme, late Given up/ }).waitFor();
+  await page.getByRole('row', { name: /acme, late Closed\s*It was given up/ }).waitFor();
 
   await queue(page, 'later');
   await open(page, 'later');

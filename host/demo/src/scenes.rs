@@ -98,12 +98,12 @@ pub async fn killed_worker(demo: &mut Installation, output: Output) -> anyhow::R
     demo.servers.kestrel.start_again().await?;
     output.step("the partner's server is up again")?;
     demo.wait_for_state(&published, "Completed").await?;
-    output.step(&format!("{}: the host finds the complete file under its final name → Completed", published.key))?;
+    output.step(&format!("{}: the host finds the complete file under its final name → Delivered", published.key))?;
 
     demo.wait_for_state(&uploading, "Failed/NotDelivered").await?;
-    output.step(&format!("{}: its worker never passed the publish fence → Failed/NotDelivered", uploading.key))?;
+    output.step(&format!("{}: its worker never passed the publish fence → Failed", uploading.key))?;
     let replacement = demo.replace(&uploading, "The partner is still waiting for the file").await?;
     demo.wait_for_state(&replacement, "Completed").await?;
-    output.step(&format!("{}: a person retries the job (waybill job retry) → Completed", uploading.key))?;
+    output.step(&format!("{}: a person retries the job (waybill job retry) → Delivered", uploading.key))?;
     Ok([uploading, replacement, published])
 }

@@ -7,6 +7,7 @@ use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{CellAlignment, ColumnConstraint, ContentArrangement, LineStyle, Table};
 use serde::Serialize;
 use waybill_operations::explain::{Line, Story};
+use waybill_operations::owed::states::Badge;
 use waybill_operations::{Action, command_line};
 
 use crate::checks::Findings;
@@ -88,7 +89,10 @@ impl Summary {
             (output.print)(&serde_json::to_string_pretty(&command_line::document(self)?)?)?;
         }
         for JobExplanation { command, story } in self.explanations.iter().filter(|_| with_explanations) {
-            output.say(&format!("\n$ {command}\n\n{}", story.in_full()))?;
+            output.say(&format!(
+                "\n$ {command}\n\n{}",
+                story.in_full(&format!("{} (code {})", name_of(&story.state), story.state))
+            ))?;
         }
         output.say(&format!("\n{}", self.table()))?;
         ensure!(failures.is_empty(), "{} of {checks} checks failed:\n  {}", failures.len(), failures.join("\n  "));
@@ -115,7 +119,7 @@ impl Summary {
         for job in &self.findings.jobs {
             table.add_row([
                 if job.case.is_empty() { job.key.to_owned() } else { format!("{}\n({})", job.key, job.case) },
-                job.state.clone(),
+                name_of(&job.state).to_owned(),
                 job.file.clone().unwrap_or_else(|| "–".to_owned()),
                 job.bytes.map_or_else(|| "–".to_owned(), |bytes| bytes.to_string()),
                 job.evidence.clone(),
@@ -126,4 +130,8 @@ impl Summary {
         }
         table
     }
+}
+
+fn name_of(state: &str) -> &str {
+    Badge::of_status(state).map_or(state, |badge| badge.word)
 }

@@ -15,8 +15,12 @@ pub fn at(time: OffsetDateTime) -> String {
 
 /// Parses a job's state as people type it.
 pub fn status(typed: &str) -> Result<Status, String> {
-    let others =
-        [("unknown", Status::OutcomeUnknown), ("cancelled", Status::Canceled), ("delivered", Status::Completed)];
+    let others = [
+        ("unknown", Status::OutcomeUnknown),
+        ("cancelled", Status::Canceled),
+        ("delivered", Status::Completed),
+        ("waiting", Status::Queued),
+    ];
     let mut names = Status::ALL.iter().map(|status| (status.as_str(), *status)).chain(others);
     names.find(|(name, _)| same_word(name, typed)).map(|(_, status)| status).ok_or_else(|| {
         format!("the states are {}", Status::ALL.iter().map(|status| status.as_str()).collect::<Vec<_>>().join(", "))

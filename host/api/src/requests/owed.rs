@@ -6,7 +6,7 @@ use waybill_operations::owed::attention::{self, Attention};
 use waybill_operations::owed::day::{self, Day, DayQuery};
 use waybill_operations::owed::dismiss::{OneDismissal, dismiss};
 use waybill_operations::owed::last_days::{self, LastDays};
-use waybill_operations::owed::states::{FileState, label};
+use waybill_operations::owed::states::{FileState, label, reason};
 use waybill_operations::words::counted;
 use waybill_operations::{OperationError, destinations, times};
 use waybill_rules::access::AccessRole;
@@ -160,7 +160,13 @@ async fn open_at(context: &Context, typed: &str) -> Result<(Vec<OneDismissal>, &
             job: problem.job.unwrap_or(problem.id).to_string(),
             delivery_key: problem.delivery_key,
             outcome: "DryRun".to_owned(),
-            sentence: format!("{}. {}", label(problem.state), problem.why.unwrap_or_default()).trim_end().to_owned(),
+            sentence: format!(
+                "{}. {}",
+                label(problem.state),
+                reason(problem.state, problem.why.as_deref()).unwrap_or_default()
+            )
+            .trim_end()
+            .to_owned(),
         })
         .collect();
     let more =

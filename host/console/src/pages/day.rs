@@ -8,7 +8,7 @@ use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::fields::{self, Limit};
 use waybill_api::requests::owed::{ShowAttention, ShowDay};
 use waybill_operations::owed::day::Day;
-use waybill_operations::owed::states::{Badge, FileState, WENT_WRONG, label, tone_of_day};
+use waybill_operations::owed::states::{Badge, FileState, reason, tone_of_day};
 use waybill_operations::words::counted;
 use waybill_store::Timestamp;
 use waybill_store::owed::days::DueFile;
@@ -116,9 +116,7 @@ fn summary(day: &Day) -> Markup {
     let all: u32 = day.counts.values().sum();
     // In the order of the headline: what went wrong, what is delivered, and then the rest.
     let (mut counts, mut start) = (Vec::from_iter(&day.counts), 0);
-    counts.sort_by_key(|(state, _)| {
-        (!WENT_WRONG.contains(state), **state != FileState::Delivered, Badge::of(**state).tone)
-    });
+    counts.sort_by_key(|(state, _)| (!state.needs_person(), **state != FileState::Delivered, Badge::of(**state).tone));
     html! {
         section #summary.(class(tone_of_day(&day.counts))) aria-label="How the day went" {
             h2 { span role="status" { (day.headline) } }
@@ -143,10 +141,10 @@ fn table(visit: &Visit<'_>, day: &Day, in_inbox: &[Uuid]) -> Table {
     let row = |file: &DueFile| {
         let deadline = file.deadline.filter(|deadline| *deadline != file.due_at);
         let was_late = file.delivered_at.zip(file.deadline).is_some_and(|(delivered, deadline)| delivered > deadline);
-        let is_told = file.state == FileState::Planned || file.job.is_some_and(|job| in_inbox.contains(&job));
+        let is_told = file.job.is_some_and(|job| in_inbox.contains(&job));
         let state = html! {
             (state_badge(Badge::of_file(file.state, file.awaits_approval)))
-            @if let Some(why) = file.why.as_ref().filter(|_| !is_told) { small { (prose(visit, why)) } }
+            @if let Some(why) = reason(file.state, file.why.as_deref()).filter(|_| !is_told) { small { (prose(visit, &why)) } }
             @if let Some(standing) = file.standing.as_ref().filter(|_| file.state == FileState::Delivered) { small { (standing.summary) } }
         };
         let what = match file.job.zip(file.delivery_key.as_ref()) {
@@ -183,10 +181,10 @@ fn download(visit: &Visit<'_>, files: &[DueFile]) -> Table {
             Cell::text(&file.destination_name),
             text(&file.delivery_key),
             text(&file.file),
-            Cell::text(label(file.state)),
+            Cell::text(Badge::of_file(file.state, file.awaits_approval).word),
             Cell::time(visit, file.delivered_at),
             Cell::number(file.rows),
-            text(&file.why),
+            text(&reason(file.state, file.why.as_deref())),
             Cell::text(file.standing.as_ref().map_or("", |standing| &standing.summary)),
         ]
     };

@@ -11,7 +11,7 @@ use waybill_operations::OperationError;
 use waybill_operations::destinations::DestinationSummary;
 use waybill_operations::explain::PartnerAnswer;
 use waybill_operations::jobs::{JobSummary, search};
-use waybill_operations::owed::states::Badge;
+use waybill_operations::owed::states::{Badge, detail_of_job};
 use waybill_operations::words::bounded;
 
 use crate::layout::Page;
@@ -26,11 +26,12 @@ use crate::widgets::text::{prose, refusal};
 /// The job's page has the whole reason.
 const MOST_OF_A_REASON: usize = 160;
 
-const VIEWS: [(&str, &str); 5] = [
+const VIEWS: [(&str, &str); 6] = [
     ("All", ""),
     ("Outcome unknown", "state:unknown"),
     ("Failed", "state:failed"),
-    ("Under way", "state:queued,running,delivering"),
+    ("Waiting", "state:queued"),
+    ("Sending", "state:running,delivering"),
     ("Today", "on:today"),
 ];
 
@@ -150,6 +151,7 @@ pub(super) fn table(visit: &Visit<'_>, jobs: &[JobSummary]) -> Table {
             .filter(|_| job.answer.is_none())
             .map(|reason| bounded(reason, MOST_OF_A_REASON))
             .chain(remark(job));
+        let remarks = detail_of_job(job).map(str::to_owned).into_iter().chain(remarks);
         let below = job
             .replaces
             .map(|_| "retry")

@@ -35,12 +35,12 @@ impl Story {
         lines.join("\n")
     }
 
-    /// The headline, the whole status, every possible step, and the timeline.
-    pub fn in_full(&self) -> String {
+    /// The headline, the whole status, every possible step, and the timeline. `state` is the heading's name for the state.
+    pub fn in_full(&self, state: &str) -> String {
         let checked = self.later_looks.as_ref().map(|looks| format!(" {}", looks.text)).unwrap_or_default();
         let mut lines = vec![
             self.headline.clone(),
-            format!("\nJob {}: {}", self.job, self.state),
+            format!("\nJob {}: {state}", self.job),
             format!("\nStatus: {}{checked}", self.status),
             format!("\nTell the partner: {}", self.to_the_partner),
             "\nWhat you can do next:".to_owned(),

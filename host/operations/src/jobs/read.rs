@@ -369,7 +369,7 @@ impl JobSummary {
         let conditions = around.conditions.as_deref();
         Self {
             destination_name: around.destination_name.clone(),
-            file_state: around.file_state,
+            file_state: around.file_state.map(|stored| stored.0),
             pieces: around.pieces.as_deref().cloned().map(Box::new),
             awaits_approval: conditions.is_some_and(|conditions| explain::awaits_approval(job, conditions)),
             rows: around

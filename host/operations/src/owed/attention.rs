@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_rules::status::delivery::DeliveryStatus;
 use waybill_store::health::{self, Concern};
 use waybill_store::hosts::{self, HostRole};
 use waybill_store::owed::findings::{self, RecordedFinding};
@@ -22,7 +23,7 @@ const MOST_OF_A_STATE: u16 = 50;
 
 /// The kinds of concerns, the most urgent first, each with its heading and what it means.
 pub const CONCERNS: [(&str, &str, &str); 25] = [
-    ("unknown_outcomes", "Outcome unknown", "The partner may or may not have this file."),
+    ("unknown_outcomes", DeliveryStatus::OutcomeUnknown.name(), "The partner may or may not have this file."),
     ("unclear_answer", "Unclear answer", "This file of the partner counts for no delivery. It may be a refusal."),
     (
         "answer_needs_person",
@@ -35,8 +36,8 @@ pub const CONCERNS: [(&str, &str, &str); 25] = [
     ("disabled_owes", "Disabled", "Nothing is sent or checked until somebody resumes the partner."),
     ("query_fails", "Query fails", "No file can be built until the query can run."),
     ("order_blocked", "Holds up others", "Later jobs wait until it is settled, retried or given up."),
-    ("approval", "Needs approval", "The file is built, and leaves once a person approves it."),
-    ("small_export", "Needs approval", "The export is empty, or much smaller than expected."),
+    ("approval", DeliveryStatus::NeedsApproval.name(), "The file is built, and leaves once a person approves it."),
+    ("small_export", DeliveryStatus::NeedsApproval.name(), "The export is empty, or much smaller than expected."),
     ("serial_held", "Numbers wait", "After the restore, somebody must state the last one."),
     ("rows_held", "Rows wait", "Somebody must skip the rows that have left, and confirm the record."),
     (
@@ -79,6 +80,13 @@ pub struct Attention {
 impl Attention {
     pub const fn is_empty(&self) -> bool {
         self.problems.is_empty() && self.concerns.is_empty() && self.findings.is_empty() && !self.stopped
+    }
+
+    /// Leaves out what concerns only other destinations. Findings about the installation stay.
+    pub fn narrow_to(&mut self, destination: Uuid) {
+        self.problems.retain(|one| one.destination == destination);
+        self.concerns.retain(|one| one.destination == destination);
+        self.findings.retain(|one| one.destinations.is_empty() || one.destinations.contains(&destination));
     }
 }
 

@@ -11,7 +11,7 @@ use waybill_rules::zone::Zone;
 use waybill_store::owed::days::{self, DueFile, Plan};
 use waybill_store::{Pool, Timestamp};
 
-use super::states::{FileState, Tally, Verdict, WENT_WRONG, general_cause};
+use super::states::{FileState, Tally, Verdict, general_cause};
 use crate::error::OperationError;
 use crate::explain::PLUGIN_ERROR;
 use crate::standing::{self, Standings};
@@ -73,7 +73,7 @@ pub async fn read(pool: &Pool, tenants: &[Uuid], query: DayQuery) -> Result<Day,
     let (mut counts, mut files, mut plans) = (BTreeMap::<FileState, u32>::new(), Vec::new(), Vec::new());
     for &tenant in tenants {
         let (recorded, own_plans) = tokio::try_join!(
-            days::due_files(pool, tenant, destinations, &span, &WENT_WRONG, through),
+            days::due_files(pool, tenant, destinations, &span, through),
             days::plans(pool, tenant, destinations)
         )?;
         for (state, count) in recorded.counts {
@@ -89,7 +89,7 @@ pub async fn read(pool: &Pool, tenants: &[Uuid], query: DayQuery) -> Result<Day,
     planned.sort_by_key(|run| (run.state != FileState::Missing, run.due_at, run.plan.destination));
     files.extend(planned.iter().take(through as usize).map(PlannedFile::row));
     // The sort is stable, so the database's order holds among files that are equal here.
-    files.sort_by_key(|file| (!WENT_WRONG.contains(&file.state), file.due_at, file.destination));
+    files.sort_by_key(|file| (!file.state.needs_person(), file.due_at, file.destination));
     let mut files: Vec<_> = files.into_iter().skip(query.skip.into()).take(query.limit.into()).collect();
     fill_in_causes(pool, &mut files).await?;
     let standings = Standings::read(pool, &files.iter().filter_map(|file| file.job).collect::<Vec<_>>()).await?;

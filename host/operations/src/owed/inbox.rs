@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use time::OffsetDateTime;
 use uuid::Uuid;
+use waybill_rules::status::delivery::{DeliveryFacts, DeliveryStatus};
 use waybill_rules::zone::Zone;
 use waybill_store::Timestamp;
 use waybill_store::health::Concern;
@@ -11,7 +12,7 @@ use waybill_store::owed::findings::RecordedFinding;
 use waybill_store::owed::problems::Problem;
 
 use super::attention::{Attention, CONCERNS};
-use super::states::{Badge, FileState, Tone};
+use super::states::{Badge, FileState, Tone, reason};
 use crate::titles;
 use crate::words::{at, bounded, sentence, without_commands};
 
@@ -19,19 +20,6 @@ use crate::words::{at, bounded, sentence, without_commands};
 const LONGEST: usize = 300;
 /// Further findings of one check are only counted.
 const NAMED_FINDINGS: usize = 3;
-
-/// The states of problems, the most urgent first.
-const URGENCY: [FileState; 9] = [
-    FileState::Contradicted,
-    FileState::Failed,
-    FileState::Rejected,
-    FileState::Missing,
-    FileState::Overdue,
-    FileState::Unknown,
-    FileState::RowsRefused,
-    FileState::RowsOwed,
-    FileState::Replacing,
-];
 
 /// One row of the list.
 #[derive(Debug)]
@@ -64,9 +52,14 @@ pub fn items<'a>(needs: &'a Attention, zone: &Zone, now: OffsetDateTime) -> Vec<
     for concern in &needs.concerns {
         let own = of_concern(concern, zone, now);
         let job = concern.job.filter(|_| concern.answer.is_none());
+        let is_approval = matches!(concern.kind.as_str(), "approval" | "small_export");
         match items.iter_mut().find(|item| job.is_some() && item.about.job() == job) {
-            // The cause of an overdue file already says what it waits for.
-            Some(item) if item.why.contains("approve") && own.badge == Badge::NEEDS_APPROVAL => {}
+            // The cause of a file that is still on its way already says what it waits for.
+            Some(Item { about: About::File(problem), badge, .. })
+                if is_approval && matches!(problem.state, FileState::Overdue | FileState::Replacing) =>
+            {
+                *badge = Badge::of_file(problem.state, true);
+            }
             Some(item) => item.why = format!("{} {}", item.why, own.why),
             None => items.push(own),
         }
@@ -105,16 +98,26 @@ impl About<'_> {
     }
 
     /// The order among rows of one colour. What stops many files comes before a single file.
-    fn rank(self) -> (u8, Option<usize>) {
+    fn rank(self) -> Rank {
         match self {
-            Self::Hosts | Self::Check("restore") => (0, None),
-            Self::Concern(concern) if concern.kind == "needs_attention" => (1, None),
-            Self::File(_) if self.can_wait() => (5, None),
-            Self::File(problem) => (2, URGENCY.iter().position(|state| *state == problem.state)),
-            Self::Concern(concern) => (3, CONCERNS.iter().position(|(kind, ..)| *kind == concern.kind)),
-            Self::Check(_) => (4, None),
+            Self::Hosts | Self::Check("restore") => Rank::Installation,
+            Self::Concern(concern) if concern.kind == "needs_attention" => Rank::Destination,
+            Self::File(_) if self.can_wait() => Rank::CanWait,
+            Self::File(problem) => Rank::File(DeliveryFacts::of(problem.state).assess().status, problem.state),
+            Self::Concern(concern) => Rank::Concern(CONCERNS.iter().position(|(kind, ..)| *kind == concern.kind)),
+            Self::Check(_) => Rank::Finding,
         }
     }
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    Installation,
+    Destination,
+    File(DeliveryStatus, FileState),
+    Concern(Option<usize>),
+    Finding,
+    CanWait,
 }
 
 fn of_problem<'a>(problem: &'a Problem, zone: &Zone, now: OffsetDateTime) -> Item<'a> {
@@ -127,7 +130,7 @@ fn of_problem<'a>(problem: &'a Problem, zone: &Zone, now: OffsetDateTime) -> Ite
         Some(Timestamp(until)) if !problem.late => {
             format!("It may have arrived, and the partner has until {} to confirm that.", at(until))
         }
-        _ => problem.why.clone().unwrap_or_default(),
+        _ => reason(problem.state, problem.why.as_deref()).unwrap_or_default(),
     };
     Item { badge: Badge::of(problem.state), title, why, about: About::File(problem) }
 }
@@ -198,7 +201,7 @@ mod tests {
                 "Needs attention: acme",
                 "Failed: acme, orders of Tuesday",
                 "Outcome unknown: acme, lost",
-                "Rows refused: acme, partly",
+                "Incomplete: acme, partly",
                 "Needs approval: acme, pay",
                 "Finding: the disk is full",
                 "Outcome unknown: acme, awaited",

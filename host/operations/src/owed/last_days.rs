@@ -83,7 +83,7 @@ pub async fn read(
     };
     for one in days::counts_by_day(pool, tenant, destinations, &bounds).await? {
         let [count, on_time] = [one.count, one.on_time].map(|count| u32::try_from(count).unwrap_or(u32::MAX));
-        add(one.destination, one.day, one.state, count, on_time);
+        add(one.destination, one.day, one.state.0, count, on_time);
     }
     let plans = days::plans(pool, tenant, Some(destinations)).await?;
     for (span, day) in spans.iter().zip(0..) {

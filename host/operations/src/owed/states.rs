@@ -1,4 +1,4 @@
-//! The states of a file, each with the one word and the one colour that it has wherever people see it.
+//! The colours and sentences that go with the status of a delivery, and the summary of a day.
 
 use std::collections::BTreeMap;
 
@@ -6,27 +6,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use waybill_rules::job::status::Status;
+pub use waybill_rules::status::delivery::FileState;
+use waybill_rules::status::delivery::{Assessment, DeliveryFacts, DeliveryStatus};
 use waybill_rules::zone::Zone;
-pub use waybill_store::owed::problems::FileState;
 
 use crate::jobs::JobSummary;
 use crate::words::counted;
 
-/// The states of a file that should be at the partner, and is not known to be there and in order.
-pub const WENT_WRONG: [FileState; 9] = [
-    FileState::Contradicted,
-    FileState::RowsRefused,
-    FileState::RowsOwed,
-    FileState::Unknown,
-    FileState::Failed,
-    FileState::Rejected,
-    FileState::Missing,
-    FileState::Overdue,
-    FileState::Replacing,
-];
-const TO_COME: [FileState; 4] = [FileState::RowsToFollow, FileState::Sending, FileState::Waiting, FileState::Planned];
-
-/// The colour of a state, which only repeats its word. The most alarming is the least.
+/// The colour of a state. The most alarming is the least.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tone {
     /// The partner lacks something, or cannot be served.
@@ -46,60 +33,82 @@ pub struct Badge {
 }
 
 impl Badge {
-    pub const NEEDS_APPROVAL: Self = Self { word: "Needs approval", tone: Tone::Warn };
-
-    pub const fn of(state: FileState) -> Self {
-        let (word, tone) = match state {
-            FileState::Contradicted => ("Disputed", Tone::Bad),
-            FileState::Failed => ("Failed", Tone::Bad),
-            FileState::Rejected => ("Rejected", Tone::Bad),
-            FileState::Missing => ("No job", Tone::Bad),
-            FileState::Overdue => ("Overdue", Tone::Bad),
-            FileState::RowsRefused => ("Rows refused", Tone::Warn),
-            FileState::RowsOwed => ("Rows owed", Tone::Warn),
-            FileState::Unknown => ("Outcome unknown", Tone::Warn),
-            FileState::Replacing => ("Being retried", Tone::Warn),
-            FileState::Sending => ("Sending", Tone::Busy),
-            FileState::Waiting => ("Waiting", Tone::Busy),
-            FileState::RowsToFollow => ("Rows to follow", Tone::Busy),
-            FileState::Delivered => ("Delivered", Tone::Good),
-            FileState::Planned => ("Planned", Tone::Idle),
-            FileState::RowsSettled => ("Rows settled", Tone::Idle),
-            FileState::NothingToSend => ("Nothing to send", Tone::Idle),
-            FileState::Dismissed => ("Given up", Tone::Idle),
-            FileState::Canceled => ("Canceled", Tone::Idle),
+    const fn of_facts(facts: DeliveryFacts) -> Self {
+        let Assessment { status, needs_person } = facts.assess();
+        let tone = match status {
+            DeliveryStatus::Disputed | DeliveryStatus::Failed | DeliveryStatus::Overdue => Tone::Bad,
+            DeliveryStatus::Delivered => Tone::Good,
+            DeliveryStatus::Closed => Tone::Idle,
+            _ if needs_person => Tone::Warn,
+            _ => Tone::Busy,
         };
-        Self { word, tone }
+        Self { word: status.name(), tone }
     }
 
-    /// A file that waits is called after what it waits for, if that is an approval.
+    pub const fn of(state: FileState) -> Self {
+        Self::of_facts(DeliveryFacts::of(state))
+    }
+
     pub const fn of_file(state: FileState, awaits_approval: bool) -> Self {
-        if awaits_approval && matches!(state, FileState::Waiting) { Self::NEEDS_APPROVAL } else { Self::of(state) }
+        Self::of_facts(DeliveryFacts { state, awaits_approval, is_replaced: false })
     }
 
     /// The state of the job's delivery, unless another job has taken its place.
     pub fn of_job(job: &JobSummary) -> Self {
-        match job.file_state {
-            Some(state) => Self::of_file(state, job.awaits_approval),
-            None if job.awaits_approval => Self::NEEDS_APPROVAL,
-            None if job.status == Status::Failed.as_str() => Self { word: "Replaced", tone: Tone::Idle },
-            None => Self::of_status(&job.status).unwrap_or(Self::of(FileState::Waiting)),
-        }
+        Self::of_facts(facts_of(job))
     }
 
     /// What a job's own state, such as `Completed` or `Failed/NotDelivered`, says without the rest of its delivery.
     pub fn of_status(state: &str) -> Option<Self> {
-        let name = state.split_once('/').map_or(state, |(name, _)| name);
-        Some(Self::of(match Status::ALL.iter().find(|status| status.as_str() == name)? {
-            Status::Queued => FileState::Waiting,
-            Status::Running | Status::Delivering => FileState::Sending,
-            Status::Completed => FileState::Delivered,
-            Status::OutcomeUnknown => FileState::Unknown,
-            Status::Failed => FileState::Failed,
-            Status::Rejected => FileState::Rejected,
-            Status::Canceled | Status::Stopped => FileState::Canceled,
-        }))
+        state_of_status(state).map(Self::of)
     }
+}
+
+fn state_of_status(state: &str) -> Option<FileState> {
+    let name = state.split_once('/').map_or(state, |(name, _)| name);
+    Some(match name.parse::<Status>().ok()? {
+        Status::Queued => FileState::Waiting,
+        Status::Running | Status::Delivering => FileState::Sending,
+        Status::Completed => FileState::Delivered,
+        Status::OutcomeUnknown => FileState::Unknown,
+        Status::Failed => FileState::Failed,
+        Status::Rejected => FileState::Rejected,
+        Status::Canceled | Status::Stopped => FileState::Canceled,
+    })
+}
+
+fn facts_of(job: &JobSummary) -> DeliveryFacts {
+    let state = job.file_state.or_else(|| state_of_status(&job.status)).unwrap_or(FileState::Waiting);
+    let is_replaced = job.file_state.is_none() && matches!(state, FileState::Failed | FileState::Rejected);
+    DeliveryFacts { state, awaits_approval: job.awaits_approval, is_replaced }
+}
+
+/// What tells a state apart from the others that have the same name.
+pub const fn detail(state: FileState) -> Option<&'static str> {
+    match state {
+        FileState::Rejected => Some("It was rejected."),
+        FileState::Planned => Some("It has no job yet."),
+        FileState::NothingToSend => Some("It had nothing to send."),
+        FileState::Dismissed => Some("It was given up."),
+        FileState::Canceled => Some("It was canceled."),
+        FileState::Contradicted | FileState::Unknown | FileState::Overdue => None,
+        other => general_cause(other),
+    }
+}
+
+pub fn detail_of_job(job: &JobSummary) -> Option<&'static str> {
+    let facts = facts_of(job);
+    if facts.is_replaced { Some("Another job has taken its place.") } else { detail(facts.state) }
+}
+
+/// What stands beside the name of a file's state: its detail, and then its cause.
+pub fn reason(state: FileState, cause: Option<&str>) -> Option<String> {
+    // The causes of these states include their detail.
+    let is_included = cause.is_some()
+        && matches!(state, FileState::Missing | FileState::Planned | FileState::RowsRefused | FileState::RowsOwed);
+    let mut sentences: Vec<_> = detail(state).filter(|_| !is_included).into_iter().chain(cause).collect();
+    sentences.dedup();
+    (!sentences.is_empty()).then(|| sentences.join(" "))
 }
 
 pub const fn label(state: FileState) -> &'static str {
@@ -109,7 +118,6 @@ pub const fn label(state: FileState) -> &'static str {
 /// A day has the colour of its worst file.
 pub fn tone_of_day(counts: &BTreeMap<FileState, u32>) -> Tone {
     let tone = |state: &FileState| match state {
-        FileState::Planned => Tone::Busy,
         FileState::RowsSettled | FileState::NothingToSend => Tone::Good,
         other => Badge::of(*other).tone,
     };
@@ -158,6 +166,11 @@ pub enum Verdict {
     NothingSent,
 }
 
+const fn is_to_come(state: FileState) -> bool {
+    let Assessment { status, needs_person } = DeliveryFacts::of(state).assess();
+    !needs_person && !matches!(status, DeliveryStatus::Delivered | DeliveryStatus::Closed)
+}
+
 /// How many files are in each state.
 pub(super) struct Tally<'a>(pub &'a BTreeMap<FileState, u32>);
 
@@ -166,10 +179,14 @@ impl Tally<'_> {
         states.iter().filter_map(|state| self.0.get(state)).sum()
     }
 
+    fn count_if(&self, is_counted: fn(FileState) -> bool) -> u32 {
+        self.0.iter().filter(|(state, _)| is_counted(**state)).map(|(_, count)| count).sum()
+    }
+
     pub fn verdict(&self) -> Verdict {
-        if self.count(&WENT_WRONG) > 0 {
+        if self.count_if(FileState::needs_person) > 0 {
             Verdict::WentWrong
-        } else if self.count(&TO_COME) > 0 {
+        } else if self.count_if(is_to_come) > 0 {
             Verdict::Unfinished
         } else if self.count(&[FileState::Delivered, FileState::RowsSettled, FileState::NothingToSend]) > 0 {
             Verdict::Delivered
@@ -181,7 +198,10 @@ impl Tally<'_> {
     /// The day in one sentence. `more_to_come` says that not all planned files were counted.
     pub fn headline(&self, more_to_come: bool) -> String {
         let (all, delivered) = (self.0.values().sum::<u32>(), self.count(&[FileState::Delivered]));
-        let (wrong, to_come) = (self.count(&WENT_WRONG), self.count(&TO_COME) - self.count(&[FileState::RowsToFollow]));
+        let (wrong, to_come) = (
+            self.count_if(FileState::needs_person),
+            self.count_if(is_to_come) - self.count(&[FileState::RowsToFollow]),
+        );
         let be = |count| if count == 1 { "is" } else { "are" };
         match (all, delivered) {
             (0, _) => return "No file is due.".to_owned(),
@@ -218,6 +238,13 @@ impl Tally<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn states_with_one_name_have_different_reasons() {
+        let lines = FileState::ALL.map(|state| (label(state), reason(state, general_cause(state))));
+        assert_eq!(std::collections::BTreeSet::from(lines).len(), FileState::ALL.len());
+        assert_eq!(reason(FileState::Rejected, Some("It is late.")).unwrap(), "It was rejected. It is late.");
+    }
 
     #[test]
     fn a_day_is_green_only_if_nothing_is_owed() {

@@ -78,8 +78,8 @@ impl Watcher {
             None => None,
         };
         let why = self.cause(problem, job.as_ref()).await?;
-        if problems::announce(&self.pool, problem, &why, &common_cause(problem.state, &why, job.as_ref())).await? {
-            let (job, state) = (problem.job.map(tracing::field::display), label(problem.state));
+        if problems::announce(&self.pool, problem, &why, &common_cause(problem.state.0, &why, job.as_ref())).await? {
+            let (job, state) = (problem.job.map(tracing::field::display), label(problem.state.0));
             tracing::warn!(problem = %problem.id, job, state, why, "a file that is owed needs a person (waybill status)");
         }
         Ok(())
@@ -88,17 +88,17 @@ impl Watcher {
     /// The sentence leaves the installation by mail and chat, so it never has a value of a row.
     async fn cause(&self, problem: &Unannounced, job: Option<&Job>) -> Result<String, StoreError> {
         let own = match (job, problem.due_at) {
-            (Some(_), _) if problem.state == FileState::Overdue => None,
-            (Some(job), _) if problem.state == FileState::RowsRefused => {
+            (Some(_), _) if problem.state.0 == FileState::Overdue => None,
+            (Some(job), _) if problem.state.0 == FileState::RowsRefused => {
                 let standing = Standings::read(&self.pool, &[job.id]).await?.of(job.id);
                 standing.map(|standing| format!("The partner's answer: {}. {NOT_AGAIN}", standing.summary))
             }
-            (Some(job), _) if problem.state == FileState::RowsOwed => {
-                super::day::owed_rows(&self.pool, problem.state, Some(job.id)).await?
+            (Some(job), _) if problem.state.0 == FileState::RowsOwed => {
+                super::day::owed_rows(&self.pool, problem.state.0, Some(job.id)).await?
             }
             (Some(job), _) => {
                 let of_job = explain::cause_without_values(job, &store::events_of(&self.pool, job.id).await?);
-                let against = problem.contradiction.clone().filter(|_| problem.state == FileState::Contradicted);
+                let against = problem.contradiction.clone().filter(|_| problem.state.0 == FileState::Contradicted);
                 // The cause of a failure is not what speaks against that failure.
                 if job.failure_reason.is_some() { against.or(of_job) } else { of_job.or(against) }
             }
@@ -107,7 +107,7 @@ impl Watcher {
                 due_at.map(|due_at| no_job_for(due_at.0, &zone))
             }
         };
-        Ok(own.unwrap_or_else(|| general_cause(problem.state).unwrap_or("No cause is recorded.").to_owned()))
+        Ok(own.unwrap_or_else(|| general_cause(problem.state.0).unwrap_or("No cause is recorded.").to_owned()))
     }
 }
 
@@ -133,7 +133,7 @@ fn common_cause(state: FileState, why: &str, job: Option<&Job>) -> String {
     };
     let with_word_before = why.split_whitespace().zip(std::iter::once("").chain(why.split_whitespace()));
     let words: Vec<_> = with_word_before.filter(|(word, before)| !is_own(word, before)).map(|(word, _)| word).collect();
-    format!("{}: {}", label(state), words.join(" "))
+    format!("{}: {}", state.code(), words.join(" "))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The cells of a statement, for a page, a terminal and a spreadsheet.
 
+use waybill_rules::status::delivery::DeliveryStatus;
 use waybill_store::rows::of_job::AmountSum;
 use waybill_store::statements::{Figures, StatedArrival, StatedDelivery};
 
@@ -34,9 +35,9 @@ const CSV_COLUMNS: [&str; 18] = [
 
 pub const fn label(arrival: StatedArrival) -> &'static str {
     match arrival {
-        StatedArrival::Delivered => "Delivered",
+        StatedArrival::Delivered => DeliveryStatus::Delivered.name(),
         StatedArrival::Resent => "Resent",
-        StatedArrival::Unknown => "Unknown",
+        StatedArrival::Unknown => DeliveryStatus::OutcomeUnknown.name(),
     }
 }
 
@@ -81,7 +82,8 @@ impl Statement {
                 csv::field(&self.destination_name),
                 csv::field(&zone.rfc_3339(totals.at.0)),
                 csv::field(&totals.delivery_key),
-                csv::field(label(one.arrival)),
+                // Programs read this column, so it keeps its released values.
+                csv::field(if one.arrival == StatedArrival::Unknown { "Unknown" } else { label(one.arrival) }),
                 csv::field(&totals.files.join("; ")),
                 csv::field(&totals.references.join("; ")),
                 count(figures.rows),

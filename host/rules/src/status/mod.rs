@@ -2,6 +2,7 @@
 //!
 //! Time alone never ends a violation, and neither does disabling the destination.
 
+pub mod delivery;
 #[cfg(test)]
 mod tests;
 

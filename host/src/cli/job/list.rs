@@ -3,6 +3,7 @@
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::{destinations, job_reads};
 use waybill_operations::jobs::{JobSummary, search};
+use waybill_operations::owed::states::{Badge, detail_of_job};
 use waybill_operations::words::{bounded, status};
 use waybill_rules::job::status::{Role, Status};
 use waybill_rules::zone::Zone;
@@ -114,7 +115,7 @@ pub(super) fn listed(jobs: &[JobSummary], zone: &Zone, wide: bool) -> String {
                 job.file_or_pieces().unwrap_or_default(),
                 job.bytes.map(|bytes| bytes.to_string()).unwrap_or_default(),
                 job.created_by.clone(),
-                job.reason.clone().unwrap_or_default(),
+                detail_of_job(job).into_iter().chain(job.reason.as_deref()).collect::<Vec<_>>().join(" "),
             ]
         };
         let header = ["job", "key", "state", &created, "delivered", "destination", "file", "bytes", "by", "reason"];
@@ -140,7 +141,10 @@ pub(super) fn listed(jobs: &[JobSummary], zone: &Zone, wide: bool) -> String {
         let shares_key = job.replaces.is_some() || jobs.iter().any(|other| other.replaces == Some(job.job));
         let role = if job.replaces.is_some() { "replacement" } else { "job" };
         let id = (shares_key || job.delivery_key.chars().count() > KEY).then(|| format!("{role} {}", job.job));
-        id.into_iter().chain(job.reason.as_ref().map(|reason| bounded(reason, REASON))).collect()
+        id.into_iter()
+            .chain(detail_of_job(job).map(str::to_owned))
+            .chain(job.reason.as_ref().map(|reason| bounded(reason, REASON)))
+            .collect()
     });
     let mut lines = Vec::new();
     for (row, notes) in table.lines().zip(std::iter::once(Vec::new()).chain(below)) {
@@ -154,5 +158,5 @@ fn state(job: &JobSummary) -> String {
     let answer = job.result().or(job.answer.as_ref().map(|answer| answer.kind.verb()));
     let answer = answer.map(|words| format!(", {words}")).unwrap_or_default();
     let order = if job.awaits_standing_order { ", awaits a standing order" } else { "" };
-    format!("{}{answer}{order}{}", job.state, if job.alert.is_some() { " (ALERT)" } else { "" })
+    format!("{}{answer}{order}{}", Badge::of_job(job).word, if job.alert.is_some() { " (ALERT)" } else { "" })
 }

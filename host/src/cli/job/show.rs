@@ -1,8 +1,10 @@
 //! `waybill job show`, `explain`, `receipt` and `history`: what is recorded about one job.
 
+use waybill_api::Operation;
 use waybill_api::requests::job_reads;
 use waybill_operations::explain::{arrived_twice, row_counts};
 use waybill_operations::jobs::JobSummary;
+use waybill_operations::owed::states::{Badge, detail_of_job};
 use waybill_operations::standing;
 
 use crate::cli::arguments::OneJob;
@@ -14,7 +16,7 @@ pub(super) async fn show(backend: &Backend, target: OneJob, output: Output) -> a
     output.answer(&shown, || {
         let mut lines = vec![
             format!("job           {}", shown.job),
-            format!("state         {}", shown.state),
+            format!("state         {}", state(&shown)),
             format!("delivery key  {}", shown.delivery_key),
             format!("destination   {}", shown.destination_name),
             format!("scope         {}", shown.scope),
@@ -104,9 +106,21 @@ pub(super) async fn explain(backend: &Backend, command: Explain, output: Output)
     if wants_history {
         return history(backend, target).await;
     }
-    let story = backend.ask(&target.tenant, None, job_reads::ExplainJob { job: target.job }).await?;
-    output.answer(&story, || if full { story.in_full() } else { story.in_short() })?;
+    let session = backend.open(job_reads::ExplainJob::ROUTE.login, &target.tenant, None).await?;
+    let story = session.call(job_reads::ExplainJob { job: target.job }).await?;
+    if full && !output.is_json() {
+        let job = session.call(job_reads::ShowJob { job: story.job.clone() }).await?.job;
+        output.answer(&story, || story.in_full(&state(&job)))?;
+    } else {
+        output.answer(&story, || story.in_short())?;
+    }
     Ok(Ended::Done)
+}
+
+/// The state as lists name it, with the job's own code, which filters and JSON use.
+fn state(job: &JobSummary) -> String {
+    let detail = detail_of_job(job).map(|detail| format!(". {detail}")).unwrap_or_default();
+    format!("{} (code {}){detail}", Badge::of_job(job).word, job.state)
 }
 
 pub(super) async fn receipt(backend: &Backend, target: OneJob, output: Output) -> anyhow::Result<Ended> {

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 use uuid::Uuid;
+use waybill_api::requests::access::WhoAmI;
 use waybill_api::requests::destinations::ListDestinations;
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::installation::ListTenants;
@@ -10,8 +11,9 @@ use waybill_operations::owed::attention::Attention;
 use waybill_operations::owed::day::Day;
 use waybill_operations::owed::inbox::{self, About, Item};
 use waybill_operations::owed::last_days::LastDays;
-use waybill_operations::owed::states::{Badge, FileState, Verdict};
+use waybill_operations::owed::states::{Badge, FileState, Verdict, reason};
 use waybill_operations::titles;
+use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
 use waybill_rules::zone::Zone;
 use waybill_store::Timestamp;
@@ -62,10 +64,21 @@ struct DayOfTenant {
     day: Day,
 }
 
+/// What the text must take into account about its reader.
+#[derive(Clone, Copy)]
+struct Audience {
+    /// They see several tenants.
+    names_tenants: bool,
+    /// They may run `waybill doctor`, which a tenant's token may not.
+    sees_installation: bool,
+}
+
 impl Status {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let mut session = backend.open(Role::Reader, &self.tenant, None).await?;
         let all = session.call(ListTenants {}).await?;
+        let sees_installation = session.call(WhoAmI {}).await?.grants.allow(AccessRole::Reader, None);
+        let audience = Audience { names_tenants: all.len() > 1, sees_installation };
         let is_named = |typed: &str, id: Uuid, names: &[String]| {
             id.to_string().eq_ignore_ascii_case(typed) || names.iter().any(|name| name.eq_ignore_ascii_case(typed))
         };
@@ -96,26 +109,26 @@ impl Status {
             let tenant_name = one.names.first().cloned().unwrap_or_else(|| one.tenant.to_string());
             days.push(DayOfTenant { tenant: one.tenant, tenant_name, day });
         }
-        let is_wanted = |tenant, destination| {
-            named.iter().any(|one| one.tenant == tenant)
-                && last_days.as_ref().is_none_or(|last| last.destination == destination)
-        };
-        attention.problems.retain(|one| is_wanted(one.tenant, one.destination));
-        attention.concerns.retain(|one| is_wanted(one.tenant, one.destination));
+        let is_wanted = |tenant| named.iter().any(|one| one.tenant == tenant);
+        attention.problems.retain(|one| is_wanted(one.tenant));
+        attention.concerns.retain(|one| is_wanted(one.tenant));
+        if let Some(last) = &last_days {
+            attention.narrow_to(last.destination);
+        }
         let is_well =
             attention.is_empty() && days.iter().all(|one| one.day.verdict != Verdict::WentWrong && !one.day.held);
         let report = Report { days, last_days, attention };
-        output.answer(&report, || report.in_words(&self.time_zone.zone, all.len() > 1))?;
+        output.answer(&report, || report.in_words(&self.time_zone.zone, audience))?;
         Ok(if is_well { Ended::Done } else { Ended::Refused })
     }
 }
 
 impl Report {
-    fn in_words(&self, zone: &Zone, names_tenants: bool) -> String {
+    fn in_words(&self, zone: &Zone, audience: Audience) -> String {
         let now = waybill_telemetry::wall_clock();
-        let mut paragraphs = vec![needs_in_words(&inbox::items(&self.attention, zone, now), names_tenants)];
+        let mut paragraphs = vec![needs_in_words(&inbox::items(&self.attention, zone, now), audience)];
         for DayOfTenant { tenant_name, day, .. } in &self.days {
-            let tenant = if names_tenants { format!("{tenant_name}, ") } else { String::new() };
+            let tenant = if audience.names_tenants { format!("{tenant_name}, ") } else { String::new() };
             paragraphs.push(format!("{tenant}{} ({}): {}", day.date_in_words(), day.time_zone, day.headline));
             paragraphs.extend(day.held.then(|| {
                 "The database was restored, so files may have been delivered that are not shown as such. See `waybill database show`.".to_owned()
@@ -138,7 +151,7 @@ fn row(file: &DueFile, date: &str, zone: &Zone, Timestamp(now): Timestamp) -> [S
         local.strftime(if local.date().to_string() == date { "%R" } else { "%-d %b %R" }).to_string()
     };
     let word = Badge::of_file(file.state, file.awaits_approval).word;
-    let state = match (file.state, file.delivered_at, &file.why) {
+    let state = match (file.state, file.delivered_at, reason(file.state, file.why.as_deref())) {
         (FileState::Delivered, Some(at), _) => {
             format!(
                 "Delivered {}{}{}",
@@ -147,8 +160,7 @@ fn row(file: &DueFile, date: &str, zone: &Zone, Timestamp(now): Timestamp) -> [S
                 file.standing.as_ref().map(|standing| format!(", {}", standing.summary)).unwrap_or_default()
             )
         }
-        (FileState::Planned, ..) | (_, _, None) => word.to_owned(),
-        (FileState::Missing | FileState::Dismissed, _, Some(why)) => why.clone(),
+        (_, _, None) => word.to_owned(),
         (_, _, Some(why)) => format!("{word}. {why}"),
     };
     let title = file.delivery_key.as_ref().map_or(file.destination_name.clone(), |key| {
@@ -157,11 +169,11 @@ fn row(file: &DueFile, date: &str, zone: &Zone, Timestamp(now): Timestamp) -> [S
     [clock(file.due_at), title, file.label().unwrap_or_default(), state]
 }
 
-fn needs_in_words(items: &[Item<'_>], names_tenants: bool) -> String {
+fn needs_in_words(items: &[Item<'_>], audience: Audience) -> String {
     let mut lines = vec![if items.is_empty() { "Nothing needs a person." } else { "Needs a person:" }.to_owned()];
     for item in items.iter().take(MOST_ITEMS) {
         lines.push(format!("  {}: {}. {}", item.badge.word, item.title, item.why).trim_end().to_owned());
-        lines.push(format!("    {}", next_command(item.about, names_tenants)));
+        lines.push(format!("    {}", next_command(item.about, audience)));
     }
     if items.len() > MOST_ITEMS {
         lines.push("  There is more. Choose a --destination, or add --json.".to_owned());
@@ -169,10 +181,18 @@ fn needs_in_words(items: &[Item<'_>], names_tenants: bool) -> String {
     lines.join("\n")
 }
 
-fn next_command(about: About<'_>, names_tenants: bool) -> String {
-    let tenant = about.place().filter(|_| names_tenants).map(|(id, _)| format!(" --tenant {id}")).unwrap_or_default();
+fn next_command(about: About<'_>, audience: Audience) -> String {
+    let tenant =
+        about.place().filter(|_| audience.names_tenants).map(|(id, _)| format!(" --tenant {id}")).unwrap_or_default();
     match (about.job(), about) {
         (Some(job), _) => format!("waybill job explain {job}"),
+        (None, About::Concern(concern)) if !audience.sees_installation => concern.answer.as_ref().map_or_else(
+            || format!("waybill partner show {}{tenant}", concern.destination),
+            |answer| format!("waybill answer show {answer}{tenant}"),
+        ),
+        (None, About::Hosts | About::Check(_)) if !audience.sees_installation => {
+            "Pass this on to an administrator of the installation.".to_owned()
+        }
         (None, About::Hosts) => "waybill serve".to_owned(),
         (None, About::File(missing)) => format!(
             "To send it late: waybill job create{tenant} --destination {} --deadline '{}' --as YOU\n    \

@@ -9,7 +9,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::timestamp::Timestamp;
-use crate::owed::problems::FileState;
+use crate::owed::problems::StoredState as FileState;
 
 /// A job's destination, and what else can make the job wait.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use waybill_rules::expected::ExpectedFiles;
 use waybill_rules::job::delivery_key::partner_key;
 use waybill_rules::pieces::Pieces;
 
-use super::problems::FileState;
+use super::problems::{FileState, StoredState};
 use crate::answers::summaries::Standing;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -74,16 +74,17 @@ pub async fn due_files(
     tenant: Uuid,
     destinations: Option<&[Uuid]>,
     span: &Range<OffsetDateTime>,
-    went_wrong: &[FileState],
     most: u32,
 ) -> Result<DueFiles, StoreError> {
+    let went_wrong: Vec<_> =
+        FileState::ALL.into_iter().filter(|state| state.needs_person()).map(FileState::code).collect();
     let query = sqlx::query_file_scalar!(
         "src/owed/due_files.sql",
         tenant,
         destinations,
         span.start,
         span.end,
-        went_wrong as _,
+        &went_wrong,
         i64::from(most)
     );
     Ok(run!(pool, "due_files", query.fetch_one)?.0)
@@ -109,7 +110,7 @@ pub struct DayCount {
     pub destination: Uuid,
     /// Counted from 0.
     pub day: i32,
-    pub state: FileState,
+    pub state: StoredState,
     pub count: i64,
     /// How many of them arrived by their deadline, or without one on their day. Counted only if one destination was asked for.
     pub on_time: i64,

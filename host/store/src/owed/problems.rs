@@ -6,48 +6,27 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use uuid::Uuid;
+pub use waybill_rules::status::delivery::FileState;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::timestamp::Timestamp;
 
-/// How a file stands, with all the jobs of its delivery key taken together.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, sqlx::Type)]
-#[serde(rename_all = "snake_case")]
-#[sqlx(type_name = "text", rename_all = "snake_case")]
-pub enum FileState {
-    /// The partner refused it, or other evidence speaks against its recorded outcome.
-    Contradicted,
-    /// It was delivered, and the partner refused some of its rows.
-    RowsRefused,
-    /// It has ended, and rows that it found do not leave until a person acts.
-    RowsOwed,
-    /// It may or may not have arrived.
-    Unknown,
-    Failed,
-    /// A rule kept it from being sent.
-    Rejected,
-    /// It was due, and no job was created for it.
-    Missing,
-    /// It is on its way, and has missed its deadline.
-    Overdue,
-    /// It was not delivered, and a person's replacement is on its way.
-    Replacing,
-    Sending,
-    /// Its job is queued, or a standing order will replace its job.
-    Waiting,
-    /// It will be due, and has no job yet.
-    Planned,
-    /// It has ended, and rows that it found go into a later file.
-    RowsToFollow,
-    Delivered,
-    /// It failed or was refused, and each of its rows has since arrived in another file or been written off.
-    RowsSettled,
-    NothingToSend,
-    /// A person has said that nobody needs to act on it.
-    Dismissed,
-    Canceled,
+/// A [`FileState`] in a column of text.
+#[derive(Debug, Clone, Copy)]
+pub struct StoredState(pub FileState);
+
+impl sqlx::Type<sqlx::Postgres> for StoredState {
+    fn type_info() -> sqlx::postgres::PgTypeInfo {
+        <str as sqlx::Type<sqlx::Postgres>>::type_info()
+    }
+}
+
+impl<'r> sqlx::Decode<'r, sqlx::Postgres> for StoredState {
+    fn decode(value: sqlx::postgres::PgValueRef<'r>) -> Result<Self, sqlx::error::BoxDynError> {
+        Ok(Self(serde_json::from_value(value.as_str()?.into())?))
+    }
 }
 
 /// A file that needs a person.
@@ -122,7 +101,7 @@ pub struct Unannounced {
     pub id: Uuid,
     pub tenant: Uuid,
     pub job: Option<Uuid>,
-    pub state: FileState,
+    pub state: StoredState,
     pub due_at: Option<Timestamp>,
     /// The time zone in which the destination's files are expected.
     pub time_zone: Option<String>,
@@ -155,7 +134,7 @@ pub async fn announce(pool: &Pool, problem: &Unannounced, why: &str, cause: &str
         r#"-- store::announce_problem
            SELECT announce_problem($1, $2, $3, $4, $5) AS "announced!""#,
         problem.id,
-        problem.state as _,
+        problem.state.0.code(),
         problem.job,
         why,
         cause

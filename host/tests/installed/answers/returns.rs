@@ -78,7 +78,7 @@ async fn an_ach_return_after_two_months_shows_on_its_payment() -> anyhow::Result
     acme.ok("waybill row find R-1002").omits(&["refused"]);
     acme.until("waybill row balance acme", "1 refused (10.00 USD)").await?;
     acme.run(&format!("waybill partner statement acme --csv --month {month}")).says(0, &["30.00,,10.00"]);
-    acme.until("waybill status", "Rows refused: acme").await?;
+    acme.until("waybill status", "Incomplete: acme").await?;
 
     acme.ok("waybill job retry first --reason 'the payee has agreed'");
     assert_eq!(entries(&acme, "second").await?, ["R-1001 003"]);

@@ -29,7 +29,7 @@ async fn a_dump_loaded_into_its_cluster_holds_its_jobs_until_each_is_closed_or_r
     acme.run(&format!("waybill job cancel {taken} --reason old")).says(4, &["HistoryUnknown"]);
     acme.run(&format!("waybill job look {kept}")).says(0, &["fit its key: kept.csv"]);
     acme.run(&format!("waybill job look {taken}")).says(0, &["may have taken"]);
-    acme.run("waybill job list").says(0, &["Queued (ALERT)"]);
+    acme.run("waybill job list").says(0, &["Waiting (ALERT)"]);
     let new = acme.create("new");
     acme.run("waybill database accept --all --lost an-hour --dry-run").says(0, &["4 jobs would be sent"]);
     for job in [&taken, &kept] {

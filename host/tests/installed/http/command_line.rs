@@ -78,7 +78,7 @@ async fn cli_01_times_states_and_ids_are_taken_as_people_type_them() -> anyhow::
     acme.run(&format!("waybill job cancel {}", &job[..4])).says(2, &["ambiguous"]);
     acme.ok(&format!("waybill job cancel '{{{job}}}'"));
     let list = acme.run("waybill job list --status cancelled --status outcome-unknown").says(0, &[&job]).stdout;
-    assert!(!list.contains("Queued") && list.lines().all(|line| line.chars().count() <= 100), "{list}");
+    assert!(!list.contains("Waiting") && list.lines().all(|line| line.chars().count() <= 100), "{list}");
     acme.run("waybill job list --status lost").says(2, &["the states are"]);
     Ok(())
 }

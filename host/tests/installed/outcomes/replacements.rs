@@ -99,7 +99,7 @@ async fn a_decision_whose_answer_is_lost_is_not_known_and_can_be_repeated() -> a
         acme.ok(&command);
         acme.run(&command).says(4, &[]);
     }
-    acme.until("waybill job list", "Completed").await?;
+    acme.until("waybill job list", "Delivered").await?;
     assert_eq!(acme.publishes("a"), 2);
     Ok(())
 }

@@ -44,7 +44,7 @@ async fn what_a_retired_partner_is_owed_stays_in_sight_and_so_does_a_late_refusa
     acme.run("waybill doctor").omits(&["acme"]);
 
     answer(&acme, "late.csv", "file,row,result,reason\npay,1,ok,\npay,2,rejected,closed\n").await?;
-    acme.until("waybill status", "Rows refused: acme").await?;
+    acme.until("waybill status", "Incomplete: acme").await?;
     Ok(())
 }
 

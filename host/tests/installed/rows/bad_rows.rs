@@ -65,7 +65,7 @@ async fn a_builder_that_reports_fewer_rows_delivers_and_needs_a_person_unless_it
     let host = acme.host().await?;
     acme.delivered("a").await?;
     acme.run("waybill job explain a").says(0, &["reported 1 row fewer", "merges_rows"]);
-    acme.run("waybill status").says(4, &["Rows owed"]);
+    acme.run("waybill status").says(4, &["Incomplete: acme"]);
     acme.ok("waybill row release acme 2 --reason lacking; waybill job give-up a --rows written-off --reason compared");
     host.stop();
     acme.edit(MANIFEST, "[builder]", "[builder]\nmerges_rows = true");

@@ -43,7 +43,7 @@ async fn an_approver_sees_sums_and_withdrawn_rows_and_refuses_a_file_whose_rows_
     acme.run(&format!("{approver} waybill job give-up a --reason 'wrong amounts'")).says(0, &["Held", "3 rows"]);
     sql(&acme, "UPDATE source.payments SET amount = 12 WHERE id = 2");
     acme.tells(&acme.create("c"), "job approve").await?.says(0, &["12 in 1 row"]);
-    acme.run("waybill status").says(4, &["Rows owed"]);
+    acme.run("waybill status").says(4, &["Incomplete: acme"]);
 
     // The retry has only the row that no other file has taken, and needs its own approval.
     acme.ok("waybill job explain a").says(0, &["job retry a"]);

@@ -56,7 +56,7 @@ async fn row_03_rows_that_the_query_no_longer_returns_stay_owed_until_they_arriv
     sql(&acme, "UPDATE source.payments SET amount = 0");
     add(&acme, 3);
     assert_eq!((next_file(&acme, "c").await?, state(&acme, "b").as_str()), (vec![3], "rows_owed"));
-    acme.run("waybill status").says(4, &["Rows owed"]);
+    acme.run("waybill status").says(4, &["Incomplete: acme"]);
     sql(&acme, "UPDATE source.payments SET amount = 10");
     assert_eq!((next_file(&acme, "d").await?, state(&acme, "b").as_str()), (vec![1], "delivered"));
     Ok(())
@@ -77,7 +77,9 @@ async fn an_empty_replacement_does_not_close_a_file_that_had_rows_and_a_dismisse
         .omits(&["mailed"]);
     sql(&acme, "DELETE FROM today");
     acme.run("waybill job replace monday --reason again --wait");
-    acme.run("waybill status").says(4, &["Rejected", "monday"]).omits(&["Nothing to send"]);
+    acme.run("waybill status")
+        .says(4, &["Failed: acme", "It was rejected.", "monday"])
+        .omits(&["It had nothing to send"]);
     Ok(())
 }
 
@@ -127,7 +129,7 @@ async fn row_03_the_rows_of_a_skipped_small_export_follow_and_a_widened_filter_i
     sql(&acme, "UPDATE source.payments SET amount = 0 WHERE id = 2");
     let host = acme.host().await?;
     acme.becomes(&acme.create("small"), "Rejected").await?;
-    acme.run("waybill status").omits(&["Nothing to send"]);
+    acme.run("waybill status").omits(&["It had nothing to send"]);
     add(&acme, 3);
     assert_eq!((state(&acme, "small").as_str(), next_file(&acme, "a").await?), ("rows_to_follow", vec![1, 3]));
     acme.ok("waybill row balance acme");

@@ -101,9 +101,17 @@ async fn a_tenant_learns_of_its_refused_settings_and_of_jobs_that_wait_for_its_l
     let findings = own.get("/v1/attention").is(200, &["acme: its changed settings are not in force"]);
     assert!(!findings.text.contains("row_kye"), "{}", findings.text);
     other.get("/v1/attention").is(200, &["\"findings\":[]"]);
+    let as_tenant = |command: &str| acme.run(&format!("{} {command}", own.environment()));
+    as_tenant("waybill status").says(4, &["Pass this on to an administrator"]).omits(&["waybill doctor"]);
+    acme.run(&format!("waybill status --tenant {tenant} --destination acme")).says(4, &["row_kye", "waybill doctor"]);
+    let of_birch = acme.run("waybill status --tenant birch --destination birch-bank").stdout;
+    assert!(of_birch.contains("Last 30 days") && !of_birch.contains("row_kye"), "{of_birch}");
 
     acme.edit(DESTINATIONS, "row_kye = ['id']", "row_key = ['id', 'amount']");
     acme.until("waybill partner list", "needs attention").await?;
     assert_eq!(own.get("/v1/destinations").at("/0/stands"), "needs attention");
+    let status = as_tenant("waybill status").says(4, &["    waybill partner show"]).stdout;
+    let step = status.lines().find(|line| line.starts_with("    waybill partner show")).unwrap();
+    as_tenant(step).says(0, &["needs attention"]);
     Ok(())
 }

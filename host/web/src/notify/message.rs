@@ -1,6 +1,6 @@
 //! What is said of an incident and of its end, for any channel.
 
-use waybill_operations::owed::states::{FileState, label};
+use waybill_operations::owed::states::{FileState, detail, label};
 use waybill_operations::titles;
 use waybill_operations::words::{bounded, counted};
 use waybill_rules::zone::Zone;
@@ -145,7 +145,8 @@ fn of_files(incident: &Incident, event: &Event, console: &ConsoleAddress) -> (St
         let link = console.about(file.tenant.unwrap_or(event.data.tenant), file.destination, file.job);
         let command = file.job.filter(|_| link.is_none()).map(|job| format!(" (waybill job explain {job})"));
         let outcome = file.outcome.map(|outcome| format!("{}: ", label(outcome))).unwrap_or_default();
-        paragraph(&format!("{outcome}{} for {}{}", name(file), partner(file), command.unwrap_or_default()), link)
+        let how = file.outcome.and_then(detail).map(|detail| format!(". {detail}")).unwrap_or_default();
+        paragraph(&format!("{outcome}{} for {}{}{how}", name(file), partner(file), command.unwrap_or_default()), link)
     };
     let mut paragraphs: Vec<_> = incident.files.iter().map(line).collect();
     paragraphs.extend(more(incident, incident.files.len(), console.page("/")));
