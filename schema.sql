@@ -456,6 +456,7 @@ ALTER TABLE audit ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE audit ADD CONSTRAINT audit_pkey PRIMARY KEY (id);
 CREATE INDEX ix_audit_action ON audit USING btree (action, recorded_at, id) WHERE (origin IS NOT NULL);
 CREATE INDEX ix_audit_actor ON audit USING btree ("left"(actor, 200), recorded_at, id) WHERE (origin IS NOT NULL);
+CREATE INDEX ix_audit_lost_jobs ON audit USING btree (((detail ->> 'owed_to'::text))) WHERE (outcome = 'LostInRestore'::text);
 CREATE INDEX ix_audit_target ON audit USING btree (target, id);
 CREATE INDEX ix_audit_tenant ON audit USING btree (tenant_id, id);
 CREATE INDEX ix_audit_time ON audit USING btree (recorded_at, id) WHERE (origin IS NOT NULL);

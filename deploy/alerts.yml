@@ -30,7 +30,7 @@ groups:
         labels: { severity: critical }
         annotations: { summary: "Evidence speaks against a recorded outcome." }
       - alert: WaybillPersonNeeded
-        expr: max by (job, namespace, check) (waybill_doctor_findings{check=~"small_export|unclear_answer|answer_needs_person|answers_not_fetched|answer_overdue|order_blocked|disabled_owes|retired_owes|serial_held|rows_held|rows_question|rows_missed|rows_without_job|rows_backlog|rows_limited|source_behind|query_fails|balance_failed|standing_order_held|unknown_file|name_taken|schedule_stuck|open_periods|schedule_overdue|schedules_overlap|query_changed|hosts_disagree"}) > 0
+        expr: max by (job, namespace, check) (waybill_doctor_findings{check=~"small_export|unclear_answer|answer_needs_person|answers_not_fetched|answer_overdue|order_blocked|disabled_owes|jobs_lost|retired_owes|serial_held|rows_held|rows_question|rows_missed|rows_without_job|rows_backlog|rows_limited|source_behind|query_fails|balance_failed|standing_order_held|unknown_file|name_taken|schedule_stuck|open_periods|schedule_overdue|schedules_overlap|query_changed|hosts_disagree"}) > 0
         for: 2m
         labels: { severity: critical }
         annotations: { summary: "Files wait for a person: {{ $labels.check }}." }
@@ -99,7 +99,7 @@ groups:
       - alert: WaybillDoctorNote
         expr: >-
           max by (job, namespace, check) (waybill_doctor_findings{
-            check=~"removed_schedules|schedule_warnings|calendar_ends|hosts_keep_secrets_apart|retries|claim_leases|needs_restart|signs_finished_files|expiry_unknown|rows_to_follow|source_in_doubt|query_unchecked|no_balance"
+            check=~"removed_schedules|schedule_warnings|calendar_ends|hosts_keep_secrets_apart|retries|claim_leases|needs_restart|signs_finished_files|expiry_unknown|rows_to_follow|source_in_doubt|query_unchecked|no_balance|deletions_unsent"
           }) > 0
         for: 1d
         labels: { severity: info }

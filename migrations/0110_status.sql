@@ -14,5 +14,15 @@ ALTER TABLE row_balances ADD COLUMN why_incomplete text;
 COMMENT ON COLUMN row_balances.why_incomplete IS 'Why the last balance did not run all queries to their end.';
 UPDATE row_balances SET why_incomplete = sentence WHERE has_failed;
 
+CREATE INDEX ix_audit_lost_jobs ON audit ((detail ->> 'owed_to')) WHERE outcome = 'LostInRestore';
+
 -- The next migration creates it again, with a further argument.
 DROP FUNCTION record_balance;
+
+-- Until now, only its sentence showed that a contradiction was a refusal.
+UPDATE events SET detail = detail || jsonb_build_object('is_refusal', starts_with(detail ->> 'why', 'The partner refused') IS TRUE)
+WHERE type = 'job.contradicted';
+DROP FUNCTION announce_contradiction;
+
+-- It now returns facts instead of a sentence.
+DROP FUNCTION what_has_changed;

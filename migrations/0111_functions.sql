@@ -1695,7 +1695,7 @@ BEGIN
            WHERE job_id = of_job
              AND type = 'job.contradicted'
              AND detail ->> 'status' = 'Completed'
-             AND NOT was_misread(job_id, detail ->> 'why')
+             AND NOT was_misread(job_id, detail)
        )
     THEN
         RETURN NULL;
@@ -2272,7 +2272,7 @@ BEGIN
     THEN
         PERFORM announce_contradiction(job.id, CASE now.result
             WHEN 'refused' THEN 'The partner refused a delivery that is recorded as Completed.'
-            ELSE 'The partner has answered a delivery that is recorded as Failed.' END);
+            ELSE 'The partner has answered a delivery that is recorded as Failed.' END, now.result = 'refused');
     END IF;
     PERFORM announce(
         'job.answered', job.tenant_id, job.destination_id, job.id,
@@ -4541,6 +4541,18 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION arrival_of_delivery IS 'The strongest answer of arrival_of among the jobs of a delivery key.';
 
+CREATE OR REPLACE VIEW unclear_answers AS
+SELECT DISTINCT ON (look.destination_id, subject) 'unclear_answer' AS kind, look.destination_id, look.job_id, subject
+FROM looks AS look, jsonb_array_elements_text(look.last_found -> 'not_understood') AS subject
+WHERE look.last_found ? 'not_understood'
+  AND (look.ended_at IS NULL OR look.ended_at > statement_timestamp() - interval '7 days')
+ORDER BY look.destination_id, subject, look.job_id DESC;
+COMMENT ON VIEW unclear_answers IS
+    'Files that fit the pattern of the partner''s answers and count for no delivery, each once, with the newest job '
+    'whose latest look saw it. A week after the last look, condition_facts reports it instead.';
+GRANT SELECT ON unclear_answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
 CREATE OR REPLACE FUNCTION job_ahead_for_name(job export_jobs, final_name text) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
     -- A destination that keeps the order has a line already.
@@ -6546,18 +6558,16 @@ BEGIN
     JOIN destinations AS retired ON id = destination_id,
         LATERAL (
             VALUES (
-                'queued jobs', 'they wait until they are given up, or the partner is resumed',
+                'queued_jobs', NULL,
                 EXISTS (SELECT FROM export_jobs WHERE destination_id = retired.id AND status = 'Queued')
             ),
-                   ('owed rows', 'no next file will take them', EXISTS (SELECT FROM owed_at(retired.id))),
+                   ('owed_rows', NULL, EXISTS (SELECT FROM owed_at(retired.id))),
                    (
-                       'open periods', 'their runs got no job',
+                       'open_periods', NULL,
                        EXISTS (SELECT FROM open_periods WHERE destination_id = retired.id AND closed_at IS NULL)
                    ),
                    (
-                       'awaited answers',
-                       'a refusal would go unseen, because '
-                           || coalesce(attention_why, 'no running host has the bundle'),
+                       'awaited_answers', attention_why,
                        (
                            attention_since IS NOT NULL
                            OR NOT EXISTS (
@@ -6585,11 +6595,11 @@ BEGIN
         FROM destinations
         WHERE id IN (SELECT destination_id FROM row_records WHERE retired_at IS NULL AND send <> 'all')
     )
-    SELECT 'rows_question', id, 'the record of rows', what_has_changed(id), true
+    SELECT 'rows_question', id, 'ledger', NULL::text, true
     FROM keyed
     WHERE enabled AND why_rows_wait(id) NOT IN ('restored', 'earlier_files')
     UNION ALL
-    SELECT 'rows_missed', destination_id, format('what a balance or release found in the query "%s"', query), NULL, true
+    SELECT 'rows_missed', destination_id, query, NULL, true
     FROM row_records AS known
     WHERE retired_at IS NULL
       AND EXISTS (
@@ -6606,16 +6616,20 @@ BEGIN
     JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
     WHERE enabled AND (SELECT true FROM rows_owed_by(batch) WHERE NOT needs_person AND NOT is_carried LIMIT 1)
     UNION ALL
+    SELECT 'deletions_unsent', keyed.id, query, NULL, false
+    FROM keyed JOIN row_records ON destination_id = keyed.id AND retired_at IS NULL
+    WHERE enabled AND send = 'changes'
+    UNION ALL
     SELECT 'no_balance', id, 'its rows are not balanced', NULL, false
     FROM keyed
     WHERE enabled AND NOT rules -> 'rows' ? 'balance_seconds'
     UNION ALL
-    SELECT CASE WHEN is_certain THEN 'query_fails' ELSE 'query_unchecked' END, id, 'its next file', fault, is_certain
+    SELECT CASE WHEN is_certain THEN 'query_fails' ELSE 'query_unchecked' END, id, 'next_file', fault, is_certain
     FROM query_faults()
     JOIN destinations ON id = destination_id
     WHERE enabled
     UNION ALL
-    SELECT notes.kind, id, 'its last build', note, notes.kind <> 'source_in_doubt'
+    SELECT notes.kind, id, 'last_build', note, notes.kind <> 'source_in_doubt'
     FROM source_notes AS notes
     JOIN destinations ON id = destination_id
     WHERE NOT is_retired(id);
@@ -6659,10 +6673,8 @@ BEGIN
               AND source NOT IN ('user', 'database user', 'client', 'session')
         ),
         'expiring_tokens', ARRAY(
-            SELECT format(
-                '%s (%s) %s at %sZ', name, left(id::text, 8),
-                CASE WHEN expires_at < moment THEN 'ended' ELSE 'ends' END,
-                to_char(expires_at AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS')
+            SELECT jsonb_build_object(
+                'id', id, 'name', name, 'expires_at', expires_at, 'has_expired', expires_at < moment
             )
             FROM api_tokens AS token
             WHERE kind = 'token'
@@ -6680,7 +6692,7 @@ BEGIN
               )
         ),
         'refused_recipients', ARRAY(
-            SELECT format('%s of the channel %s: %s', key, name, replace(value, ': ', ', '))
+            SELECT jsonb_build_object('address', key, 'channel', name, 'reply', value)
             FROM webhooks, jsonb_each_text(refused_recipients)
             WHERE types <> '{}'
         ),
@@ -6955,7 +6967,7 @@ BEGIN
         'is_enabled', enabled,
         'is_retired', NOT enabled AND is_retired(id),
         'job_due_since', (
-            SELECT min(greatest(created_at, not_before))
+            SELECT min(greatest(coalesce(occurrence, created_at), not_before))
             FROM export_jobs
             WHERE NOT enabled AND destination_id = one.id AND status = 'Queued'
         ),
@@ -6983,6 +6995,31 @@ BEGIN
               AND send <> 'all'
               AND rules -> 'rows' ? 'balance_seconds'
             ORDER BY first.began_at LIMIT 1
+        ),
+        'settings_since', (SELECT max(in_force_since) FROM destination_versions WHERE destination_id = one.id),
+        'lost_jobs', ARRAY(
+            SELECT target
+            FROM audit AS lost
+            WHERE outcome = 'LostInRestore'
+              AND detail ->> 'owed_to' = one.id::text
+              AND (SELECT true FROM deliveries WHERE tenant_id = one.tenant_id AND delivery_key = target) IS NULL
+              -- Where a ledger selects the rows, any later file has taken those of the lost job.
+              AND NOT EXISTS (
+                  SELECT FROM row_records AS known, LATERAL (
+                      SELECT began_at FROM row_batches
+                      WHERE record_id = known.id AND kind = 'file' ORDER BY id DESC LIMIT 1
+                  ) AS latest
+                  WHERE destination_id = one.id AND send <> 'all' AND latest.began_at > lost.recorded_at
+              )
+            ORDER BY recorded_at DESC LIMIT 4
+        ),
+        'unclear_answers', ARRAY(
+            SELECT subject
+            FROM looks, jsonb_array_elements_text(last_found -> 'not_understood') AS subject
+            WHERE destination_id = one.id AND last_found ? 'not_understood'
+            GROUP BY subject
+            HAVING max(coalesce(ended_at, 'infinity')) <= statement_timestamp() - interval '7 days'
+            ORDER BY max(ended_at) DESC, subject LIMIT 4
         ),
         'unanswered', CASE WHEN rules ? 'answers' THEN long_unanswered_files(id) ELSE '{}' END
     )
@@ -7846,8 +7883,17 @@ CREATE OR REPLACE FUNCTION return_requests(person text) RETURNS jsonb LANGUAGE s
                    WHEN (entry).action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now') THEN key
                    ELSE (entry).target
                END,
-               (entry).detail, (entry).recorded_at, (entry).origin, 'LostInRestore'
-        FROM lost
+               CASE
+                   WHEN (entry).action IN ('job.create', 'job.send_file', 'job.resend')
+                       AND NOT EXISTS (
+                           SELECT FROM lost
+                           WHERE (entry).action = 'job.give_up' AND (destination, key) = (own.destination, own.key)
+                       )
+                       THEN coalesce((entry).detail, '{}') || jsonb_build_object('owed_to', destination)
+                   ELSE (entry).detail
+               END,
+               (entry).recorded_at, (entry).origin, 'LostInRestore'
+        FROM lost AS own
         WHERE NOT is_returned
         UNION ALL
         SELECT tenant_id, person, 'disable_destination', id::text,
@@ -9260,7 +9306,7 @@ BEGIN
                        WHERE job_id = (carrier.job).id
                          AND type = 'job.contradicted'
                          AND detail ->> 'status' = 'Completed'
-                         AND NOT was_misread(job_id, detail ->> 'why')
+                         AND NOT was_misread(job_id, detail)
                    ) THEN 'in_doubt'
                    ELSE 'delivered'
                END AS standing
@@ -9667,18 +9713,19 @@ CREATE OR REPLACE FUNCTION decide_balanced_rows(of_record integer, sends boolean
 RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
+    has_no_next_file boolean := (SELECT is_retired(destination_id) FROM row_records WHERE id = of_record);
     keys uuid[];
 BEGIN
     PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
     keys := ARRAY(
         SELECT key
         FROM debts_in(of_record) AS debt
-        WHERE needs_person
+        WHERE (needs_person OR (has_no_next_file AND carried_by IS NULL))
           AND (
               why = 'late'
               OR (
                   NOT sends
-                  AND (is_missing OR why = 'unsure')
+                  AND (is_missing OR why = 'unsure' OR has_no_next_file)
                   AND (SELECT job_id IS NULL FROM row_batches WHERE id = debt.batch_id)
               )
           )
@@ -10181,30 +10228,25 @@ COMMENT ON FUNCTION answer_question IS
 REVOKE ALL ON FUNCTION answer_question FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION answer_question TO waybill_api;
 
-CREATE OR REPLACE FUNCTION what_has_changed(destination uuid) RETURNS text
+CREATE OR REPLACE FUNCTION what_has_changed(destination uuid) RETURNS jsonb
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT CASE wait_of_record(known)
-        WHEN 'other_receiver'
-            THEN format('The address was %s, and is now %s.', receiver, receiver_in_force(destination))
-        WHEN 'other_source'
-            THEN format('The query %s read %s, and now reads %s.', query, sources[cardinality(sources)], question_about)
-        WHEN 'other_key_type'
-            THEN format('The key of the query %s was %s, and is now %s.', query, key_type, question_about)
-        WHEN 'earlier_files'
-            THEN 'Rows that were skipped or written off under a former key must be skipped again. Their number is '
-                || nullif(forgotten_write_offs(destination), 0) || '.'
+        WHEN 'other_receiver' THEN jsonb_build_object('was', receiver, 'now', receiver_in_force(destination))
+        WHEN 'other_source' THEN jsonb_build_object('was', sources[cardinality(sources)], 'now', question_about)
+        WHEN 'other_key_type' THEN jsonb_build_object('was', key_type, 'now', question_about)
+        WHEN 'earlier_files' THEN jsonb_build_object('write_offs', nullif(forgotten_write_offs(destination), 0))
         WHEN 'takeover'
-            THEN (SELECT format('The other destination is %s.', name) FROM destinations WHERE id::text = question_about)
-    END || CASE
-        WHEN record_returned_to(known) IS NOT NULL
-            THEN ' That was in use before, so its own record goes on after either answer.'
-        ELSE ''
-    END
+            THEN (
+                SELECT jsonb_build_object('other_destination', name) FROM destinations WHERE id::text = question_about
+            )
+    END || jsonb_build_object(
+        'wait', wait_of_record(known), 'query', query, 'was_used_before', record_returned_to(known) IS NOT NULL
+    )
     FROM row_records AS known
     WHERE destination_id = destination AND retired_at IS NULL AND wait_of_record(known) = why_rows_wait(destination)
     LIMIT 1
 $$;
-COMMENT ON FUNCTION what_has_changed IS 'The facts behind the open question of a destination, in a sentence.';
+COMMENT ON FUNCTION what_has_changed IS 'The facts behind the open question of a destination.';
 REVOKE ALL ON FUNCTION what_has_changed FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION what_has_changed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
@@ -10735,7 +10777,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                  ) AS last
             WHERE destination_id = destination AND retired_at IS NULL
         ),
-        'change', what_has_changed(destination),
         'balanced_at', (SELECT ended_at FROM row_balances WHERE destination_id = destination),
         'balance', (SELECT sentence FROM row_balances WHERE destination_id = destination)
     )
@@ -12505,12 +12546,15 @@ COMMENT ON FUNCTION withdraw_served_versions IS 'Records that a running host no 
 REVOKE ALL ON FUNCTION withdraw_served_versions FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION withdraw_served_versions TO waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION announce_contradiction(job uuid, why text) RETURNS boolean
+CREATE OR REPLACE FUNCTION announce_contradiction(job uuid, why text, is_refusal boolean DEFAULT false) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    PERFORM announce('job.contradicted', tenant_id, destination_id, id,
-                     jsonb_build_object('status', status, 'delivery_key', delivery_key, 'why', why))
-    FROM export_jobs WHERE id = job AND NOT was_misread(job, why);
+    PERFORM announce('job.contradicted', tenant_id, destination_id, id, about)
+    FROM export_jobs,
+         jsonb_build_object(
+             'status', status, 'delivery_key', delivery_key, 'why', why, 'is_refusal', is_refusal
+         ) AS about
+    WHERE id = job AND NOT was_misread(job, about);
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION announce_contradiction IS 'Announces that evidence speaks against a recorded outcome.';
@@ -12543,7 +12587,7 @@ BEGIN
       AND one.delivery_key = ANY (keys)
       AND events.type = 'job.contradicted'
       AND events.detail ->> 'status' = one.status
-      AND NOT was_misread(one.id, events.detail ->> 'why')
+      AND NOT was_misread(one.id, events.detail)
       AND NOT EXISTS (
           SELECT FROM problems AS dismissed
           WHERE dismissed.tenant_id = tenant
@@ -12860,13 +12904,14 @@ REVOKE ALL ON FUNCTION was_read_differently FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION was_read_differently TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION was_misread(of_job uuid, contradiction text) RETURNS boolean
+CREATE OR REPLACE FUNCTION was_misread(of_job uuid, contradiction jsonb) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    RETURN starts_with(contradiction, 'The partner refused') IS TRUE AND was_read_differently(of_job)
+    RETURN contradiction @> '{"is_refusal": true}' AND was_read_differently(of_job)
        AND NOT EXISTS (SELECT FROM job_answers WHERE job_id = of_job AND (result = 'refused' OR is_disputed));
 END $$;
-COMMENT ON FUNCTION was_misread IS 'True of a recorded refusal of a file that a second reading has taken back.';
+COMMENT ON FUNCTION was_misread IS
+    'True if this detail of a job.contradicted event is about a refusal that a second reading has taken back.';
 REVOKE ALL ON FUNCTION was_misread FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION was_misread TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
@@ -13183,11 +13228,7 @@ JOIN export_jobs AS job
 CROSS JOIN LATERAL blocking_file(job) AS file
 WHERE destination.contract ->> 'overwrites_last' IS NOT NULL AND file.adopted_by IS NULL AND NOT file.overtaken
 UNION ALL
-SELECT 'rows_held', destination_id, NULL,
-       CASE why
-           WHEN 'restored' THEN 'rows that left after the backup'
-           ELSE 'rows that were sent or written off earlier'
-       END
+SELECT 'rows_held', destination_id, NULL, why
 FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL) AS keyed,
      why_rows_wait(destination_id) AS why
 WHERE why IN ('restored', 'earlier_files')

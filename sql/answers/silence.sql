@@ -70,7 +70,7 @@ BEGIN
            WHERE job_id = of_job
              AND type = 'job.contradicted'
              AND detail ->> 'status' = 'Completed'
-             AND NOT was_misread(job_id, detail ->> 'why')
+             AND NOT was_misread(job_id, detail)
        )
     THEN
         RETURN NULL;

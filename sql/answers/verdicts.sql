@@ -164,7 +164,7 @@ BEGIN
     THEN
         PERFORM announce_contradiction(job.id, CASE now.result
             WHEN 'refused' THEN 'The partner refused a delivery that is recorded as Completed.'
-            ELSE 'The partner has answered a delivery that is recorded as Failed.' END);
+            ELSE 'The partner has answered a delivery that is recorded as Failed.' END, now.result = 'refused');
     END IF;
     PERFORM announce(
         'job.answered', job.tenant_id, job.destination_id, job.id,

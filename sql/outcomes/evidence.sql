@@ -37,6 +37,6 @@ WHERE look.last_found ? 'not_understood'
 ORDER BY look.destination_id, subject, look.job_id DESC;
 COMMENT ON VIEW unclear_answers IS
     'Files that fit the pattern of the partner''s answers and count for no delivery, each once, with the newest job '
-    'whose latest look saw it. A file leaves the view when the looks no longer find it, or a week after the last look.';
+    'whose latest look saw it. A week after the last look, condition_facts reports it instead.';
 GRANT SELECT ON unclear_answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;

@@ -97,10 +97,8 @@ BEGIN
               AND source NOT IN ('user', 'database user', 'client', 'session')
         ),
         'expiring_tokens', ARRAY(
-            SELECT format(
-                '%s (%s) %s at %sZ', name, left(id::text, 8),
-                CASE WHEN expires_at < moment THEN 'ended' ELSE 'ends' END,
-                to_char(expires_at AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS')
+            SELECT jsonb_build_object(
+                'id', id, 'name', name, 'expires_at', expires_at, 'has_expired', expires_at < moment
             )
             FROM api_tokens AS token
             WHERE kind = 'token'
@@ -118,7 +116,7 @@ BEGIN
               )
         ),
         'refused_recipients', ARRAY(
-            SELECT format('%s of the channel %s: %s', key, name, replace(value, ': ', ', '))
+            SELECT jsonb_build_object('address', key, 'channel', name, 'reply', value)
             FROM webhooks, jsonb_each_text(refused_recipients)
             WHERE types <> '{}'
         ),
@@ -220,11 +218,7 @@ JOIN export_jobs AS job
 CROSS JOIN LATERAL blocking_file(job) AS file
 WHERE destination.contract ->> 'overwrites_last' IS NOT NULL AND file.adopted_by IS NULL AND NOT file.overtaken
 UNION ALL
-SELECT 'rows_held', destination_id, NULL,
-       CASE why
-           WHEN 'restored' THEN 'rows that left after the backup'
-           ELSE 'rows that were sent or written off earlier'
-       END
+SELECT 'rows_held', destination_id, NULL, why
 FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL) AS keyed,
      why_rows_wait(destination_id) AS why
 WHERE why IN ('restored', 'earlier_files')

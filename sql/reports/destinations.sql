@@ -74,7 +74,7 @@ BEGIN
         'is_enabled', enabled,
         'is_retired', NOT enabled AND is_retired(id),
         'job_due_since', (
-            SELECT min(greatest(created_at, not_before))
+            SELECT min(greatest(coalesce(occurrence, created_at), not_before))
             FROM export_jobs
             WHERE NOT enabled AND destination_id = one.id AND status = 'Queued'
         ),
@@ -102,6 +102,31 @@ BEGIN
               AND send <> 'all'
               AND rules -> 'rows' ? 'balance_seconds'
             ORDER BY first.began_at LIMIT 1
+        ),
+        'settings_since', (SELECT max(in_force_since) FROM destination_versions WHERE destination_id = one.id),
+        'lost_jobs', ARRAY(
+            SELECT target
+            FROM audit AS lost
+            WHERE outcome = 'LostInRestore'
+              AND detail ->> 'owed_to' = one.id::text
+              AND (SELECT true FROM deliveries WHERE tenant_id = one.tenant_id AND delivery_key = target) IS NULL
+              -- Where a ledger selects the rows, any later file has taken those of the lost job.
+              AND NOT EXISTS (
+                  SELECT FROM row_records AS known, LATERAL (
+                      SELECT began_at FROM row_batches
+                      WHERE record_id = known.id AND kind = 'file' ORDER BY id DESC LIMIT 1
+                  ) AS latest
+                  WHERE destination_id = one.id AND send <> 'all' AND latest.began_at > lost.recorded_at
+              )
+            ORDER BY recorded_at DESC LIMIT 4
+        ),
+        'unclear_answers', ARRAY(
+            SELECT subject
+            FROM looks, jsonb_array_elements_text(last_found -> 'not_understood') AS subject
+            WHERE destination_id = one.id AND last_found ? 'not_understood'
+            GROUP BY subject
+            HAVING max(coalesce(ended_at, 'infinity')) <= statement_timestamp() - interval '7 days'
+            ORDER BY max(ended_at) DESC, subject LIMIT 4
         ),
         'unanswered', CASE WHEN rules ? 'answers' THEN long_unanswered_files(id) ELSE '{}' END
     )

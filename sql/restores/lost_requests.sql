@@ -294,8 +294,17 @@ CREATE FUNCTION return_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
                    WHEN (entry).action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now') THEN key
                    ELSE (entry).target
                END,
-               (entry).detail, (entry).recorded_at, (entry).origin, 'LostInRestore'
-        FROM lost
+               CASE
+                   WHEN (entry).action IN ('job.create', 'job.send_file', 'job.resend')
+                       AND NOT EXISTS (
+                           SELECT FROM lost
+                           WHERE (entry).action = 'job.give_up' AND (destination, key) = (own.destination, own.key)
+                       )
+                       THEN coalesce((entry).detail, '{}') || jsonb_build_object('owed_to', destination)
+                   ELSE (entry).detail
+               END,
+               (entry).recorded_at, (entry).origin, 'LostInRestore'
+        FROM lost AS own
         WHERE NOT is_returned
         UNION ALL
         SELECT tenant_id, person, 'disable_destination', id::text,

@@ -47,7 +47,7 @@ BEGIN
                        WHERE job_id = (carrier.job).id
                          AND type = 'job.contradicted'
                          AND detail ->> 'status' = 'Completed'
-                         AND NOT was_misread(job_id, detail ->> 'why')
+                         AND NOT was_misread(job_id, detail)
                    ) THEN 'in_doubt'
                    ELSE 'delivered'
                END AS standing

@@ -124,20 +124,22 @@ CREATE FUNCTION decide_balanced_rows(of_record integer, sends boolean, person te
 RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
+    has_no_next_file boolean := (SELECT is_retired(destination_id) FROM row_records WHERE id = of_record);
     keys uuid[];
 BEGIN
     PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
     keys := ARRAY(
         SELECT key
         FROM debts_in(of_record) AS debt
-        WHERE needs_person
+        WHERE (needs_person OR (has_no_next_file AND carried_by IS NULL))
           AND (
               why = 'late'
               OR (
                   NOT sends
-                  AND (is_missing OR why = 'unsure')
+                  AND (is_missing OR why = 'unsure' OR has_no_next_file)
                   AND (SELECT job_id IS NULL FROM row_batches WHERE id = debt.batch_id)
               )
+              OR (NOT sends AND has_no_next_file AND is_surplus)
           )
         LIMIT 16384
     );

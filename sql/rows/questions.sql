@@ -289,30 +289,25 @@ COMMENT ON FUNCTION answer_question IS
 REVOKE ALL ON FUNCTION answer_question FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION answer_question TO waybill_api;
 
-CREATE FUNCTION what_has_changed(destination uuid) RETURNS text
+CREATE FUNCTION what_has_changed(destination uuid) RETURNS jsonb
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT CASE wait_of_record(known)
-        WHEN 'other_receiver'
-            THEN format('The address was %s, and is now %s.', receiver, receiver_in_force(destination))
-        WHEN 'other_source'
-            THEN format('The query %s read %s, and now reads %s.', query, sources[cardinality(sources)], question_about)
-        WHEN 'other_key_type'
-            THEN format('The key of the query %s was %s, and is now %s.', query, key_type, question_about)
-        WHEN 'earlier_files'
-            THEN 'Rows that were skipped or written off under a former key must be skipped again. Their number is '
-                || nullif(forgotten_write_offs(destination), 0) || '.'
+        WHEN 'other_receiver' THEN jsonb_build_object('was', receiver, 'now', receiver_in_force(destination))
+        WHEN 'other_source' THEN jsonb_build_object('was', sources[cardinality(sources)], 'now', question_about)
+        WHEN 'other_key_type' THEN jsonb_build_object('was', key_type, 'now', question_about)
+        WHEN 'earlier_files' THEN jsonb_build_object('write_offs', nullif(forgotten_write_offs(destination), 0))
         WHEN 'takeover'
-            THEN (SELECT format('The other destination is %s.', name) FROM destinations WHERE id::text = question_about)
-    END || CASE
-        WHEN record_returned_to(known) IS NOT NULL
-            THEN ' That was in use before, so its own record goes on after either answer.'
-        ELSE ''
-    END
+            THEN (
+                SELECT jsonb_build_object('other_destination', name) FROM destinations WHERE id::text = question_about
+            )
+    END || jsonb_build_object(
+        'wait', wait_of_record(known), 'query', query, 'was_used_before', record_returned_to(known) IS NOT NULL
+    )
     FROM row_records AS known
     WHERE destination_id = destination AND retired_at IS NULL AND wait_of_record(known) = why_rows_wait(destination)
     LIMIT 1
 $$;
-COMMENT ON FUNCTION what_has_changed IS 'The facts behind the open question of a destination, in a sentence.';
+COMMENT ON FUNCTION what_has_changed IS 'The facts behind the open question of a destination.';
 REVOKE ALL ON FUNCTION what_has_changed FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION what_has_changed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

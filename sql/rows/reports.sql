@@ -187,7 +187,6 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                  ) AS last
             WHERE destination_id = destination AND retired_at IS NULL
         ),
-        'change', what_has_changed(destination),
         'balanced_at', (SELECT ended_at FROM row_balances WHERE destination_id = destination),
         'balance', (SELECT sentence FROM row_balances WHERE destination_id = destination)
     )
@@ -228,11 +227,11 @@ BEGIN
         FROM destinations
         WHERE id IN (SELECT destination_id FROM row_records WHERE retired_at IS NULL AND send <> 'all')
     )
-    SELECT 'rows_question', id, 'the record of rows', what_has_changed(id), true
+    SELECT 'rows_question', id, 'ledger', NULL::text, true
     FROM keyed
     WHERE enabled AND why_rows_wait(id) NOT IN ('restored', 'earlier_files')
     UNION ALL
-    SELECT 'rows_missed', destination_id, format('what a balance or release found in the query "%s"', query), NULL, true
+    SELECT 'rows_missed', destination_id, query, NULL, true
     FROM row_records AS known
     WHERE retired_at IS NULL
       AND EXISTS (
@@ -249,16 +248,20 @@ BEGIN
     JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
     WHERE enabled AND (SELECT true FROM rows_owed_by(batch) WHERE NOT needs_person AND NOT is_carried LIMIT 1)
     UNION ALL
+    SELECT 'deletions_unsent', keyed.id, query, NULL, false
+    FROM keyed JOIN row_records ON destination_id = keyed.id AND retired_at IS NULL
+    WHERE enabled AND send = 'changes'
+    UNION ALL
     SELECT 'no_balance', id, 'its rows are not balanced', NULL, false
     FROM keyed
     WHERE enabled AND NOT rules -> 'rows' ? 'balance_seconds'
     UNION ALL
-    SELECT CASE WHEN is_certain THEN 'query_fails' ELSE 'query_unchecked' END, id, 'its next file', fault, is_certain
+    SELECT CASE WHEN is_certain THEN 'query_fails' ELSE 'query_unchecked' END, id, 'next_file', fault, is_certain
     FROM query_faults()
     JOIN destinations ON id = destination_id
     WHERE enabled
     UNION ALL
-    SELECT notes.kind, id, 'its last build', note, notes.kind <> 'source_in_doubt'
+    SELECT notes.kind, id, 'last_build', note, notes.kind <> 'source_in_doubt'
     FROM source_notes AS notes
     JOIN destinations ON id = destination_id
     WHERE NOT is_retired(id);

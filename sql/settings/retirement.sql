@@ -133,18 +133,16 @@ BEGIN
     JOIN destinations AS retired ON id = destination_id,
         LATERAL (
             VALUES (
-                'queued jobs', 'they wait until they are given up, or the partner is resumed',
+                'queued_jobs', NULL,
                 EXISTS (SELECT FROM export_jobs WHERE destination_id = retired.id AND status = 'Queued')
             ),
-                   ('owed rows', 'no next file will take them', EXISTS (SELECT FROM owed_at(retired.id))),
+                   ('owed_rows', NULL, EXISTS (SELECT FROM owed_at(retired.id))),
                    (
-                       'open periods', 'their runs got no job',
+                       'open_periods', NULL,
                        EXISTS (SELECT FROM open_periods WHERE destination_id = retired.id AND closed_at IS NULL)
                    ),
                    (
-                       'awaited answers',
-                       'a refusal would go unseen, because '
-                           || coalesce(attention_why, 'no running host has the bundle'),
+                       'awaited_answers', attention_why,
                        (
                            attention_since IS NOT NULL
                            OR NOT EXISTS (

@@ -15,12 +15,15 @@ END $$;
 COMMENT ON FUNCTION announce_state IS 'Writes the event for the state that a job has.';
 REVOKE ALL ON FUNCTION announce_state FROM PUBLIC;
 
-CREATE FUNCTION announce_contradiction(job uuid, why text) RETURNS boolean
+CREATE FUNCTION announce_contradiction(job uuid, why text, is_refusal boolean DEFAULT false) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    PERFORM announce('job.contradicted', tenant_id, destination_id, id,
-                     jsonb_build_object('status', status, 'delivery_key', delivery_key, 'why', why))
-    FROM export_jobs WHERE id = job AND NOT was_misread(job, why);
+    PERFORM announce('job.contradicted', tenant_id, destination_id, id, about)
+    FROM export_jobs,
+         jsonb_build_object(
+             'status', status, 'delivery_key', delivery_key, 'why', why, 'is_refusal', is_refusal
+         ) AS about
+    WHERE id = job AND NOT was_misread(job, about);
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION announce_contradiction IS 'Announces that evidence speaks against a recorded outcome.';

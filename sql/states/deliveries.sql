@@ -26,7 +26,7 @@ BEGIN
       AND one.delivery_key = ANY (keys)
       AND events.type = 'job.contradicted'
       AND events.detail ->> 'status' = one.status
-      AND NOT was_misread(one.id, events.detail ->> 'why')
+      AND NOT was_misread(one.id, events.detail)
       AND NOT EXISTS (
           SELECT FROM problems AS dismissed
           WHERE dismissed.tenant_id = tenant

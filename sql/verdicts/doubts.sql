@@ -30,13 +30,14 @@ REVOKE ALL ON FUNCTION was_read_differently FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION was_read_differently TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION was_misread(of_job uuid, contradiction text) RETURNS boolean
+CREATE FUNCTION was_misread(of_job uuid, contradiction jsonb) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    RETURN starts_with(contradiction, 'The partner refused') IS TRUE AND was_read_differently(of_job)
+    RETURN contradiction @> '{"is_refusal": true}' AND was_read_differently(of_job)
        AND NOT EXISTS (SELECT FROM job_answers WHERE job_id = of_job AND (result = 'refused' OR is_disputed));
 END $$;
-COMMENT ON FUNCTION was_misread IS 'True of a recorded refusal of a file that a second reading has taken back.';
+COMMENT ON FUNCTION was_misread IS
+    'True if this detail of a job.contradicted event is about a refusal that a second reading has taken back.';
 REVOKE ALL ON FUNCTION was_misread FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION was_misread TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;

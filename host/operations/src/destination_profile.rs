@@ -169,7 +169,8 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
         record_of_rows: if keyed_queries.is_empty() {
             RecordSummary::default()
         } else {
-            store::rows::owed::summary(pool, id).await?
+            let change = crate::ledger_change::describe(pool, id).await?;
+            RecordSummary { change, ..store::rows::owed::summary(pool, id).await? }
         },
         keyed_queries,
         answers: AnswerFolder::read(pool, id, &terms.rules).await?,

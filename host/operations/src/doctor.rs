@@ -10,6 +10,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
+use waybill_rules::policy::WaitReason;
 use waybill_store::Pool;
 use waybill_store::health::{self, ChannelHealth, DestinationHealth, Health};
 use waybill_store::hosts::{self, Host, HostRole};
@@ -22,7 +23,7 @@ pub use self::diagnosis::{AcknowledgedFinding, Diagnosis};
 use self::diagnosis::{note, problem, problem_at};
 use self::schedules::SchedulesAndVersions;
 use crate::error::OperationError;
-use crate::owed::{attention, conditions};
+use crate::owed::{attention, conditions, open_concerns};
 use crate::waiting;
 use crate::words::counted;
 
@@ -36,6 +37,16 @@ const FREQUENT_RECLAIMS: u32 = 25;
 const CLOCK_TOLERANCE_SECONDS: f64 = 5.0;
 const LEAST_FREE_MIB: u32 = 1024;
 const EXPIRY_NOTICE: Duration = Duration::days(14);
+/// The kinds of concerns behind which jobs wait.
+const BLOCKING: [&str; 7] = [
+    "unknown_outcomes",
+    "undelivered",
+    "order_blocked",
+    "needs_attention",
+    "rows_held",
+    "rows_question",
+    "serial_held",
+];
 
 pub struct Examination {
     pub health: Health,
@@ -48,7 +59,7 @@ pub struct Examination {
     row_notes: Vec<RowNote>,
     short_counters: Vec<ShortCounter>,
     /// By destination, what its oldest job waits for, if that has been due for too long.
-    long_waits: HashMap<Uuid, String>,
+    long_waits: HashMap<Uuid, (WaitReason, waiting::Wait)>,
     schedules: SchedulesAndVersions,
 }
 
@@ -64,7 +75,7 @@ impl Examination {
             hosts,
             concerns: [
                 attention::as_concerns(&problems.listed),
-                health::concerns(pool, None, None, None).await?,
+                open_concerns::read(pool, None, None, None).await?,
                 conditions::concerns(pool, None, None, &[]).await?,
             ]
             .concat(),
@@ -118,7 +129,17 @@ impl Examination {
             |check: &str| ["unknown_outcomes", "order_blocked", "unknown_file"].contains(&check);
         let mut diagnoses = self.diagnoses();
         diagnoses.retain(|one| one.serious && one.can_be_acknowledged() && !follows_from_a_problem(&one.check));
-        diagnoses.iter().flat_map(Diagnosis::recorded).collect()
+        let mut all: Vec<_> = diagnoses.iter().flat_map(Diagnosis::recorded).collect();
+        all.retain(|one| {
+            one.check != "oldest_queued" || !one.destinations.iter().all(|id| self.lists_cause_of_wait(*id))
+        });
+        all
+    }
+
+    /// One cause is one item, so a long wait is left out beside the problem that it follows from.
+    fn lists_cause_of_wait(&self, destination: Uuid) -> bool {
+        self.long_waits.get(&destination).is_some_and(|(reason, _)| reason.follows_from_a_problem())
+            && self.concerns.iter().any(|one| one.destination == destination && BLOCKING.contains(&one.kind.as_str()))
     }
 
     fn of_database(&self) -> Vec<Diagnosis> {
@@ -178,7 +199,8 @@ impl Examination {
                         && (one.paused || !one.has_windows))
                         .then(|| {
                             // The figure of a finding is what follows its last colon.
-                            let why = self.long_waits.get(&one.id).map(|why| format!(". {}", why.replace(": ", ", ")));
+                            let why = self.long_waits.get(&one.id).map(|(_, wait)| wait.sentence.replace(": ", ", "));
+                            let why = why.map(|why| format!(". {why}"));
                             format!("{} minutes{}", one.oldest_queued_seconds / 60, why.unwrap_or_default())
                         })
                 }),
@@ -243,7 +265,9 @@ impl Examination {
             ),
             problem(
                 "refused_recipients",
-                self.health.refused_recipients.clone(),
+                self.health.refused_recipients.iter().map(|one| {
+                    format!("{} of the channel {}: {}", one.address, one.channel, one.reply.replace(": ", ", "))
+                }),
                 "These people did not get the latest mail, and the others did. Correct `to` under [[notify]] and reload the hosts, or have the mailbox repaired. The finding also ends with the next mail that reaches them.",
             ),
             problem(
@@ -281,7 +305,10 @@ impl Examination {
             let at = one.at.filter(|at| at.0 < self.now + EXPIRY_NOTICE)?;
             Some(format!("{} {} at {at}", one.what, if at.0 < self.now { "ended" } else { "ends" }))
         });
-        let tokens = self.health.expiring_tokens.iter().map(|name| format!("the token {name}"));
+        let tokens = self.health.expiring_tokens.iter().map(|token| {
+            let ends = if token.has_expired { "ended" } else { "ends" };
+            format!("the token {} ({:.8}) {ends} at {}", token.name, token.id.to_string(), token.expires_at)
+        });
         vec![
             if self.health.is_read_only {
                 problem(
@@ -378,17 +405,19 @@ impl Examination {
     }
 }
 
-async fn long_waits(pool: &Pool, health: &Health) -> Result<HashMap<Uuid, String>, OperationError> {
-    let mut sentences = HashMap::new();
+async fn long_waits(
+    pool: &Pool,
+    health: &Health,
+) -> Result<HashMap<Uuid, (WaitReason, waiting::Wait)>, OperationError> {
+    let mut waits = HashMap::new();
     for destination in
         health.destinations.iter().filter(|one| one.enabled && one.oldest_queued_seconds > QUEUED_TOO_LONG_SECONDS)
     {
         let Some(oldest) = destination.oldest_queued_job else { continue };
         let Some(job) = waybill_store::find_job(pool, oldest).await? else { continue };
-        sentences
-            .extend(waiting::first_sentence(waiting::waits_of(pool, &job).await?).map(|why| (destination.id, why)));
+        waits.extend(waiting::waits_of(pool, &job).await?.into_iter().next().map(|first| (destination.id, first)));
     }
-    Ok(sentences)
+    Ok(waits)
 }
 
 fn some(count: u32, what: &str) -> Option<String> {

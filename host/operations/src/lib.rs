@@ -23,6 +23,7 @@ pub mod http;
 pub mod ids;
 mod job_parameters;
 pub mod jobs;
+mod ledger_change;
 mod message;
 pub mod owed;
 pub mod partners;

@@ -164,12 +164,13 @@ pub async fn of_message(pool: &Pool, message: Uuid) -> Result<Event, StoreError>
     run!(pool, "event_of_message", query.fetch_one)
 }
 
-pub async fn announce_contradiction(pool: &Pool, job: Uuid, why: &str) -> Result<(), StoreError> {
+pub async fn announce_contradiction(pool: &Pool, job: Uuid, why: &str, is_refusal: bool) -> Result<(), StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::announce_contradiction
-        SELECT announce_contradiction($1, $2)",
+        SELECT announce_contradiction($1, $2, $3)",
         job,
-        why
+        why,
+        is_refusal
     );
     run!(pool, "announce_contradiction", query.fetch_one).map(drop)
 }

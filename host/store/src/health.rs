@@ -16,12 +16,28 @@ pub struct Health {
     pub unsafe_settings: Vec<String>,
     /// The whole database takes no writes.
     pub is_read_only: bool,
-    /// For whom a mail server refused the latest message, in words.
-    pub refused_recipients: Vec<String>,
-    /// In words, the used tokens that have ended or end within 14 days, and have no successor.
-    pub expiring_tokens: Vec<String>,
+    /// For whom a mail server refused the latest message.
+    pub refused_recipients: Vec<RefusedRecipient>,
+    /// The used tokens that have ended or end within 14 days, and have no successor.
+    pub expiring_tokens: Vec<ExpiringToken>,
     pub destinations: Vec<DestinationHealth>,
     pub channels: Vec<ChannelHealth>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct RefusedRecipient {
+    pub address: String,
+    pub channel: String,
+    /// What the mail server said.
+    pub reply: String,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct ExpiringToken {
+    pub id: Uuid,
+    pub name: String,
+    pub expires_at: crate::Timestamp,
+    pub has_expired: bool,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -99,7 +115,8 @@ pub struct Concern {
     pub created_at: Option<crate::Timestamp>,
 }
 
-/// The concerns of some tenants and destinations or of all, the newest first.
+/// The concerns of some tenants and destinations or of all, the newest first. Some subjects are codes, which
+/// `waybill_operations` puts into words.
 pub async fn concerns(
     pool: &Pool,
     tenants: Option<&[Uuid]>,

@@ -61,8 +61,7 @@ pub async fn outdated(pool: &Pool, tenant: Option<Uuid>) -> Result<Vec<OutdatedJ
          FROM export_jobs AS job
          JOIN scheduled_jobs AS bound ON bound.job_id = job.id AND bound.destination_id = job.destination_id
          JOIN destinations AS destination ON destination.id = job.destination_id
-         JOIN destination_versions AS in_force ON in_force.destination_id = job.destination_id AND in_force.in_force_since IS NOT NULL
-         WHERE job.status = 'Queued' AND coalesce(job.tenant_id = $1, true) AND in_force.query_digest IS DISTINCT FROM bound.query_digest
+         WHERE job.status = 'Queued' AND coalesce(job.tenant_id = $1, true) AND awaits_query_approval(bound)
          ORDER BY job.created_at",
         tenant
     );

@@ -13,6 +13,13 @@ use waybill_rules::job::on_record::{AttemptOnRecord, Recorded};
 use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::{Acceptance, GONE_EARLY, contradiction};
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Contradiction {
+    pub why: &'static str,
+    /// The partner refused a Completed job's file. A second reading of their answer can take that back.
+    pub is_refusal: bool,
+}
+
 /// Describes the contradiction, if there is one. A job that is neither Completed nor Failed has none.
 pub(super) fn against_record(
     attempt: &AttemptOnRecord,
@@ -20,7 +27,7 @@ pub(super) fn against_record(
     observation: &Receipt,
     others: OtherAttempts<'_>,
     looked_for: Duration,
-) -> Option<&'static str> {
+) -> Option<Contradiction> {
     let completed = match attempt.status {
         Status::Completed => true,
         Status::Failed => false,
@@ -42,8 +49,10 @@ pub(super) fn against_record(
         let facts = facts_after_look(&attempt, recorded, &observation, others, looked_for)?;
         let gone = observation.look.is_some_and(|look| look.found == Found::Absent);
         let unexplained = attempt.weighed == 0 && facts.acceptance == Acceptance::None;
-        contradiction(completed, &facts)
-            .or((completed && gone && unexplained && facts.promises.keeps_covers).then_some(GONE_EARLY))
+        let why =
+            contradiction(completed, &facts)
+                .or((completed && gone && unexplained && facts.promises.keeps_covers).then_some(GONE_EARLY))?;
+        Some(Contradiction { why, is_refusal: completed && facts.acceptance == Acceptance::Refused })
     };
     let now = against(&attempt.evidence, Receipt { acknowledgments: said, ..observation.clone() })?;
     (against(weighed, Receipt::default()) != Some(now)).then_some(now)

@@ -33,7 +33,7 @@ use waybill_rules::job::trigger_receipt;
 use waybill_rules::job::verdict::{Acceptance, Publish, Removal, VerdictFacts, compare};
 use waybill_store::{self as store, Pool, StoreError};
 
-use super::against_record::against_record;
+use super::against_record::{Contradiction, against_record};
 
 /// How long the login may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -61,7 +61,7 @@ pub(super) struct Inspection {
     /// This is `None` if the attempt did not pass the publish fence.
     pub facts: Option<VerdictFacts>,
     /// How this look contradicts the recorded outcome, if it does.
-    pub against_record: Option<&'static str>,
+    pub against_record: Option<Contradiction>,
     pub removal: Removal,
     /// What this look found.
     pub observation: Receipt,

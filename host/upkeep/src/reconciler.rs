@@ -317,13 +317,13 @@ impl Reconciler {
 
     /// Handles a look at a Completed or Failed job. A contradiction is recorded and raises an alert.
     async fn check_recorded_outcome(&self, look: &DueLook, inspection: &Inspection) -> Result<LookResult, StoreError> {
-        let against = inspection.against_record;
+        let against = inspection.against_record.map(|found| found.why);
         let new = self.append_if_new(look, inspection, &self.unique_run_name(), against).await?;
-        if let Some(against) = against.filter(|_| new) {
+        if let Some(found) = inspection.against_record.filter(|_| new) {
             // The alert comes before the look is finished, so that a crash in between repeats it rather than losing it.
-            store::events::announce_contradiction(&self.pool, look.job, against).await?;
+            store::events::announce_contradiction(&self.pool, look.job, found.why, found.is_refusal).await?;
             metrics::counter!(waybill_telemetry::metric::CONTRADICTIONS).increment(1);
-            tracing::error!(job = %look.job, attempt = %look.attempt, against, "evidence contradicts the record; someone must review it (waybill job explain) and correct the record if it is wrong (waybill job settle)");
+            tracing::error!(job = %look.job, attempt = %look.attempt, against = found.why, "evidence contradicts the record; someone must review it (waybill job explain) and correct the record if it is wrong (waybill job settle)");
         }
         if against.is_none() && (inspection.attempt.status == Status::Failed || inspection.has_leftover_link()) {
             self.remove_leftover(look, inspection, &self.unique_run_name()).await;

@@ -1,5 +1,5 @@
-//! A simulated year of ordinary life. No row arrives twice, green means that the partner has everything, and an operator
-//! who follows the advice reaches green. `make simulation` runs many seeds.
+//! A simulated year of the ledger, without a host. No row arrives twice, and a balance finds each one that the partner lacks.
+//! `make ledger-simulation` runs many seeds. What `waybill status` says is judged in `tests/simulation/`.
 
 mod operator;
 mod restore;

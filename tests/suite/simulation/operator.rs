@@ -61,8 +61,8 @@ impl World {
 
     async fn answer_questions(&mut self) -> Result<()> {
         while let Some(wait) = records::wait_of(&self.db.api, self.db.destination).await? {
-            let change = owed::summary(&self.db.api, self.db.destination).await?.change.unwrap_or_default();
-            self.steps.push(format!("  operator: {wait:?} {change}"));
+            let change = waybill_store::rows::change::read(&self.db.api, self.db.destination).await?;
+            self.steps.push(format!("  operator: {wait:?} {change:?}"));
             if wait != RowsWait::OtherReceiver && self.sends_changes {
                 self.may_repeat = self.partner.keys().copied().collect();
             } else if wait != RowsWait::OtherReceiver && !self.partner.is_empty() {
@@ -79,7 +79,8 @@ impl World {
                 };
                 rows::skip(&self.db.worker, &self.connected().await?, skip).await?;
             }
-            let is_yes = wait.is_question().then(|| change.contains(&format!("was <{}>", self.address.0)));
+            let was = change.and_then(|change| change.was).unwrap_or_default();
+            let is_yes = wait.is_question().then(|| was.starts_with(&format!("<{}>", self.address.0)));
             let (by, reason) = decision();
             // There is nothing to skip if the partner has refused the forgotten files, or is a new one.
             let anyway = wait == RowsWait::Restored && self.partner.is_empty();

@@ -82,7 +82,7 @@ pub struct AcknowledgeFindings {
     pub check: String,
     /// Only the findings that contain this text.
     pub matching: Option<String>,
-    /// For how long, up to a year. 0 withdraws an acknowledgment.
+    /// For how long. Most checks allow at most a year. 0 withdraws an acknowledgment.
     pub expires_in_seconds: u32,
     pub reason: Words,
 }

@@ -9,6 +9,10 @@ use super::diagnosis::Diagnosis;
 use crate::error::OperationError;
 use crate::message::Message;
 
+/// These checks report what Waybill cannot know or do, so a person can accept their findings for good.
+const LASTING: [&str; 6] =
+    ["balance_failed", "no_balance", "deletions_unsent", "jobs_lost", "answer_overdue", "unclear_answer"];
+
 /// Which findings are acknowledged, by whom and for how long.
 #[derive(Debug)]
 pub struct Acknowledging<'a> {
@@ -28,8 +32,9 @@ pub async fn acknowledge(
     request: &Acknowledging<'_>,
 ) -> Result<Vec<String>, OperationError> {
     let check = request.check;
-    if request.time > Duration::from_hours(366 * 24) {
-        return Err(OperationError::invalid("a finding can be acknowledged for at most a year"));
+    let (years, in_words) = if LASTING.contains(&check) { (100, "100 years") } else { (1, "a year") };
+    if request.time > Duration::from_hours(years * 366 * 24) {
+        return Err(OperationError::invalid(format!("this finding can be snoozed for at most {in_words}")));
     }
     let Some(diagnosis) = diagnoses.iter().find(|one| one.check == check) else {
         let text = format!("there is no check {check:?}; `waybill doctor` names the check above each finding");

@@ -9,7 +9,7 @@ use super::diagnosis::{Diagnosis, problem};
 use super::rows;
 
 /// Each kind of concern, with what to do about it.
-const ADVICE: [(&str, &str); 20] = [
+const ADVICE: [(&str, &str); 21] = [
     (
         "undelivered",
         "These files were not delivered. `waybill job explain` says how to deliver one. If it is no longer needed, use `waybill job give-up`.",
@@ -34,7 +34,7 @@ const ADVICE: [(&str, &str); 20] = [
     ),
     (
         "unclear_answer",
-        "Such a file may be a refusal. Read it, and correct the job's record or [contract.acknowledgment]. The finding ends when a check no longer finds the file, or a week after the last check.",
+        "Such a file may be a refusal. Read it, and correct the job's record or [contract.acknowledgment]. The finding ends when a check no longer finds the file. If it is harmless, snooze the finding.",
     ),
     (
         "answer_needs_person",
@@ -70,6 +70,10 @@ const ADVICE: [(&str, &str); 20] = [
     (
         "disabled_owes",
         "These partners are disabled, and jobs, rows or a balance are due. Run `waybill partner resume NAME`, or `waybill partner retire NAME` if one is no longer used.",
+    ),
+    (
+        "jobs_lost",
+        "Create these jobs again with the same keys. `waybill audit` has each request, with the outcome LostInRestore. If they are no longer needed, or were sent under other keys, snooze this finding.",
     ),
     ("schedule_stuck", "`waybill partner show` says what is wrong."),
 ];

@@ -40,7 +40,7 @@ pub(super) const CONCERNS: [(&str, &str); 9] = [
     ),
     (
         "balance_failed",
-        "Fix the cause, then run `waybill partner balance DESTINATION`. If the query cannot be balanced, snooze this finding.",
+        "Fix the cause, then run `waybill partner balance DESTINATION`. To accept it for as long as the settings stay the same, run `waybill doctor snooze balance_failed --matching DESTINATION --for 100y --reason WORDS`.",
     ),
 ];
 
@@ -49,6 +49,7 @@ pub(super) fn notes(found: &[RowNote]) -> Vec<Diagnosis> {
         ("rows_to_follow", "These rows are owed, and go into the next file."),
         ("source_in_doubt", "Each finding says what may lose rows. It ends with the first build that no longer notices it."),
         ("query_unchecked", "It is not known yet whether these new or changed queries can run. Hosts keep trying."),
+        ("deletions_unsent", "The partner keeps a row that is deleted, or that these queries no longer select. To tell them, keep returning the row with a column that marks it as deleted. Otherwise snooze this note."),
         ("no_balance", "A row that is entered later than the query's margin is missed in silence. Set `balance = \"90d\"` under [destination.rules], and a host looks for such rows each day."),
     ]
     .map(|(check, advice)| note(check, found.iter().filter(|one| one.check == check).map(|one| one.finding.clone()), advice))

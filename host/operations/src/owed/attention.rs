@@ -6,14 +6,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::status::delivery::DeliveryStatus;
-use waybill_store::health::{self, Concern};
+use waybill_store::health::Concern;
 use waybill_store::hosts::{self, HostRole};
 use waybill_store::owed::findings::{self, RecordedFinding};
 use waybill_store::owed::problems::{self, FileState, Problem};
 use waybill_store::{self as store, DestinationState, Pool, StoreError, Timestamp};
 
-use super::conditions;
 use super::day::{best_cause, causes_of, needs_cause, owed_rows};
+use super::{conditions, open_concerns};
 use crate::error::OperationError;
 use crate::explain;
 use crate::standing::{self, Standings};
@@ -22,7 +22,7 @@ use crate::standing::{self, Standings};
 const MOST_OF_A_STATE: u16 = 50;
 
 /// The kinds of concerns, the most urgent first, each with its heading and what it means.
-pub const CONCERNS: [(&str, &str, &str); 25] = [
+pub const CONCERNS: [(&str, &str, &str); 26] = [
     ("unknown_outcomes", DeliveryStatus::OutcomeUnknown.name(), "The partner may or may not have this file."),
     ("unclear_answer", "Unclear answer", "This file of the partner counts for no delivery. It may be a refusal."),
     (
@@ -34,6 +34,7 @@ pub const CONCERNS: [(&str, &str, &str); 25] = [
     ("answer_overdue", "Answer is overdue", "The partner has not decided on this file within the agreed period."),
     ("needs_attention", "Needs attention", "Its jobs wait until somebody fixes it."),
     ("disabled_owes", "Disabled", "Nothing is sent or checked until somebody resumes the partner."),
+    ("jobs_lost", "Lost in a restore", "Somebody must create these jobs again."),
     ("query_fails", "Query fails", "No file can be built until the query can run."),
     ("order_blocked", "Holds up others", "Later jobs wait until it is settled, retried or given up."),
     ("approval", DeliveryStatus::NeedsApproval.name(), "The file is built, and leaves once a person approves it."),
@@ -131,7 +132,7 @@ async fn concerns_of(
     tenants: Option<&[Uuid]>,
     destinations: Option<&[Uuid]>,
 ) -> Result<Vec<Concern>, StoreError> {
-    let mut all = health::concerns(pool, tenants, destinations, Some(MOST_OF_A_STATE)).await?;
+    let mut all = open_concerns::read(pool, tenants, destinations, Some(MOST_OF_A_STATE)).await?;
     all.extend(conditions::concerns(pool, tenants, destinations, &findings::acknowledgments(pool).await?).await?);
     Ok(all)
 }

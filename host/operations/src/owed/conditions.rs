@@ -14,7 +14,7 @@ use crate::doctor::concerns::is_snoozed;
 use crate::schedules;
 use crate::words::at;
 
-/// The most files that the item about old overdue answers names.
+/// The most files that one item names.
 const NAMED_FILES: usize = 3;
 
 /// The conditions that do not hold at these destinations, without those that are `snoozed`.
@@ -32,9 +32,7 @@ pub(crate) async fn concerns(
     let mut all = Vec::new();
     for stored in conditions::read(pool, tenants, destinations).await? {
         let own_schedules = schedules_of.get(&stored.id).copied().unwrap_or_default();
-        // What a retired destination still owes is the concern `retired_owes`.
-        let violations = if stored.is_retired { Vec::new() } else { facts(&stored, own_schedules).violations() };
-        let own = violations.into_iter().map(|one| in_words(&stored, one)).chain(unanswered(&stored));
+        let own = facts(&stored, own_schedules).violations().into_iter().map(|one| in_words(&stored, one));
         all.extend(own.filter(|one| !is_snoozed(one, stored.tenant_name.as_deref(), snoozed)));
     }
     Ok(all)
@@ -69,6 +67,10 @@ fn facts(stored: &StoredFacts, own_schedules: &[ScheduleState]) -> DestinationFa
     DestinationFacts {
         now: stored.now.0,
         is_enabled: stored.is_enabled,
+        is_retired: stored.is_retired,
+        lost_jobs: stored.lost_jobs.clone(),
+        unanswered: stored.unanswered.clone(),
+        unclear_answers: stored.unclear_answers.clone(),
         job_due_since: stored.job_due_since.map(|since| since.0),
         schedules: planned.collect(),
         removed_schedules: removed.collect(),
@@ -95,22 +97,28 @@ fn in_words(stored: &StoredFacts, violation: Violation) -> Concern {
         }
         Violation::RowsWithoutJob { query } => ("rows_without_job", rows_of(query), None),
         Violation::BacklogGrows { query } => ("rows_backlog", rows_of(query), None),
-        Violation::BalanceIncomplete { why } => ("balance_failed", "the balance".to_owned(), Some(why)),
+        Violation::BalanceIncomplete { why } => {
+            // With this time in the text, a snooze ends when the settings change.
+            let settings = stored.settings_since.map(|since| format!(" The settings are those of {since}."));
+            ("balance_failed", "the balance".to_owned(), Some(why + &settings.unwrap_or_default()))
+        }
+        Violation::JobsLost(keys) => {
+            let why = format!("A restore has lost {} before anything was sent.", newest(&keys));
+            ("jobs_lost", "unsent jobs".to_owned(), Some(why))
+        }
+        Violation::Unanswered(keys) => {
+            let why = format!("The answer to {} is more than a week overdue.", newest(&keys));
+            ("answer_overdue", "earlier files".to_owned(), Some(why))
+        }
+        Violation::UnclearAnswers(found) => (
+            "unclear_answer",
+            "earlier files".to_owned(),
+            Some(format!("The last checks found that {}.", newest(&found))),
+        ),
         Violation::BalanceOverdue => {
             ("balance_failed", "the balance".to_owned(), Some("No host has run it for two days.".to_owned()))
         }
     };
-    concern(stored, kind, subject, why)
-}
-
-fn unanswered(stored: &StoredFacts) -> Option<Concern> {
-    let (named, older) = stored.unanswered.split_at(stored.unanswered.len().min(NAMED_FILES));
-    let older = if older.is_empty() { "" } else { " and older files" };
-    let why = format!("The answer to {}{older} is more than a week overdue.", named.join(", "));
-    (!named.is_empty()).then(|| concern(stored, "answer_overdue", "earlier files".to_owned(), Some(why)))
-}
-
-fn concern(stored: &StoredFacts, kind: &str, subject: String, why: Option<String>) -> Concern {
     Concern {
         kind: kind.to_owned(),
         tenant: stored.tenant,
@@ -122,4 +130,9 @@ fn concern(stored: &StoredFacts, kind: &str, subject: String, why: Option<String
         answer: None,
         created_at: None,
     }
+}
+
+fn newest(names: &[String]) -> String {
+    let (named, older) = names.split_at(names.len().min(NAMED_FILES));
+    named.join(", ") + if older.is_empty() { "" } else { " and older files" }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
 use waybill_rules::zone::Zone;
-use waybill_store::owed::days::{self, DueFile, Plan};
+use waybill_store::owed::days::{self, Cause, DueFile, Plan};
 use waybill_store::{Pool, Timestamp};
 
 use super::states::{FileState, Tally, Verdict, general_cause};
@@ -79,7 +79,7 @@ pub async fn read(pool: &Pool, tenants: &[Uuid], query: DayQuery) -> Result<Day,
         for (state, count) in recorded.counts {
             *counts.entry(state).or_default() += count;
         }
-        files.extend(recorded.listed);
+        files.extend(recorded.listed.into_iter().map(|one| DueFile { why: one.cause.and_then(sentence), ..one.file }));
         plans.extend(own_plans);
     }
     let (mut planned, more_to_come) = planned(&plans, &span, present.now);
@@ -109,6 +109,18 @@ pub async fn read(pool: &Pool, tenants: &[Uuid], query: DayQuery) -> Result<Day,
         next: (counts.values().sum::<u32>() > through).then(|| through.to_string()),
         counts,
         files,
+    })
+}
+
+fn sentence(cause: Cause) -> Option<String> {
+    Some(match cause {
+        Cause::NoJob { why } => format!("The run got no job, because {}.", why.unwrap_or_default()),
+        Cause::Skipped { by } => format!("{} skipped this run.", by.unwrap_or_default()),
+        Cause::UnreadResult => {
+            "The result of its import is missing or unreadable, so the import may have failed.".to_owned()
+        }
+        Cause::Dismissed { by, why } => format!("{} dismissed it: {}", by?, why.unwrap_or_default()),
+        Cause::Recorded { why } => why?,
     })
 }
 

@@ -6,5 +6,6 @@ pub mod day;
 pub mod dismiss;
 pub mod inbox;
 pub mod last_days;
+pub(crate) mod open_concerns;
 pub mod states;
 pub mod watcher;

@@ -12,6 +12,7 @@ use super::Change;
 use super::dry_run::DryRun;
 use super::report::{DestinationPlan, Level};
 use crate::error::OperationError;
+use crate::ledger_change;
 use crate::words::{counted, stopped};
 
 const COUNTED_WITHIN: Duration = Duration::from_mins(2);
@@ -19,8 +20,8 @@ const COUNTED_WITHIN: Duration = Duration::from_mins(2);
 /// Says what the database alone can tell.
 pub(super) fn compare(change: &Change<'_>, tried: &DryRun, plan: &mut DestinationPlan) -> Result<(), OperationError> {
     if let Some(wait) = new_wait(change, tried) {
-        let facts = tried.destinations.get(&plan.destination).and_then(|after| after.what_has_changed.as_ref());
-        let facts = facts.map(|facts| format!(" {facts}")).unwrap_or_default();
+        let facts = tried.destinations.get(&plan.destination).and_then(|after| after.what_has_changed.as_deref());
+        let facts = facts.and_then(ledger_change::sentence).map(|facts| format!(" {facts}")).unwrap_or_default();
         plan.say(Level::Warning, "rows_wait", format!("{}{facts}", wait.sentence()));
     }
     for (name, _) in withholding(change)? {

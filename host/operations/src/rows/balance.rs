@@ -113,6 +113,18 @@ fn query_in_words(balanced: &BalancedQuery) -> String {
     sentences.join(" ")
 }
 
+/// The ledger cannot tell an edited row from a new one with the same key.
+fn keys_in_doubt(balanced: &BalancedQuery) -> Option<String> {
+    let has_changed =
+        balanced.tallies.iter().any(|one| one.standing == RowStanding::Delivered && one.with_other_values > 0);
+    has_changed.then(|| {
+        format!(
+            "Delivered rows of the query \"{}\" now have other values. If their keys were reused, the partner lacks the new rows.",
+            balanced.query
+        )
+    })
+}
+
 /// Without `reach`, it looks as far back as the destination's rules say. `within` is its time limit.
 pub async fn balance(
     pool: &Pool,
@@ -155,6 +167,7 @@ pub async fn balance(
     let not_run = queries.iter().find_map(|one| {
         Some(format!("The query \"{}\" was not fully checked. {}", one.query, one.why_incomplete.as_ref()?))
     });
+    let not_run = not_run.or_else(|| queries.iter().find_map(keys_in_doubt));
     let balanced =
         BalancedRows { destination: id, queries, needs_person: owed.keys().any(|why| why.needs_person()), owed };
     stored::record(pool, id, &version.query_digest, &balanced.counts_in_words(), false, &batches, not_run.as_deref())

@@ -3,8 +3,8 @@
 use uuid::Uuid;
 use waybill_rules::rows::{RowsWait, SendRule};
 use waybill_store::Pool;
+use waybill_store::rows::decisions;
 use waybill_store::rows::records::{self, Record};
-use waybill_store::rows::{decisions, owed};
 
 use crate::action::Input;
 use crate::error::OperationError;
@@ -121,7 +121,7 @@ pub(super) async fn unanswered(
     destination: Uuid,
     wait: RowsWait,
 ) -> Result<OperationError, OperationError> {
-    let change = owed::summary(pool, destination).await?.change.unwrap_or_default();
+    let change = crate::ledger_change::describe(pool, destination).await?.unwrap_or_default();
     Ok(OperationError::conflict(
         "RowsWait",
         Message::new(format!("Nothing was recorded. {} {change}", wait.sentence()).trim_end()),

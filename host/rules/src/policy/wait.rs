@@ -140,6 +140,12 @@ impl WaitReason {
         self.ended_by() == EndedBy::Person && ![Self::Disabled, Self::OtherBundle, Self::BrokerAway].contains(self)
     }
 
+    /// True if it follows from something that needs a person, such as an earlier file with an unknown outcome.
+    pub fn follows_from_a_problem(&self) -> bool {
+        let is_behind_a_file = matches!(self, Self::InSet { .. } | Self::Pieces { .. } | Self::InOrder { .. });
+        self.needs_a_person() || (is_behind_a_file && self.ended_by() != EndedBy::Waybill)
+    }
+
     const fn terms(&self) -> (&'static str, EndedBy, NextTry) {
         use EndedBy::{Partner, Person, Waybill};
         use NextTry::{After, AtItsEnd, Now};

@@ -23,6 +23,7 @@ const LONGEST_TIME_WITHOUT_BALANCE: Duration = Duration::days(2);
 pub struct DestinationFacts {
     pub now: OffsetDateTime,
     pub is_enabled: bool,
+    pub is_retired: bool,
     /// Since when its oldest queued job has been due. It is only needed for a disabled destination.
     pub job_due_since: Option<OffsetDateTime>,
     pub schedules: Vec<PlannedRuns>,
@@ -30,6 +31,12 @@ pub struct DestinationFacts {
     pub owed: Vec<OwedRows>,
     /// `None` if no balance is configured, or if there is nothing to balance yet.
     pub balance: Option<Balance>,
+    /// The keys of the newest jobs that a restore has lost, and that nothing has made up for.
+    pub lost_jobs: Vec<String>,
+    /// The keys of the newest files whose answer is more than a week overdue. Until then, each has an item of its own.
+    pub unanswered: Vec<String>,
+    /// The partner's newest files that count for no delivery, and were last checked more than a week ago.
+    pub unclear_answers: Vec<String>,
 }
 
 /// A schedule that is in force.
@@ -101,12 +108,23 @@ pub enum Violation {
         why: String,
     },
     BalanceOverdue,
+    JobsLost(Vec<String>),
+    Unanswered(Vec<String>),
+    UnclearAnswers(Vec<String>),
 }
 
 impl DestinationFacts {
     /// All conditions hold if this is empty.
     pub fn violations(&self) -> Vec<Violation> {
-        let mut all = Vec::from_iter(self.due_while_disabled());
+        let any = |names: &[String]| (!names.is_empty()).then(|| names.to_vec());
+        let mut all = Vec::from_iter(any(&self.unanswered).map(Violation::Unanswered));
+        if self.is_retired {
+            // No file can follow. What is unfinished there is a concern of its own.
+            return all;
+        }
+        all.extend(any(&self.unclear_answers).map(Violation::UnclearAnswers));
+        all.extend(any(&self.lost_jobs).map(Violation::JobsLost));
+        all.extend(self.due_while_disabled());
         let removed = self.removed_schedules.iter().filter_map(|one| self.of_removed_schedule(one));
         let rows = self.owed.iter().filter_map(|rows| self.of_owed_rows(rows));
         for violation in removed.chain(rows).chain(self.of_balance()) {

@@ -38,7 +38,24 @@ fn idle(now: i64) -> DestinationFacts {
         removed_schedules: Vec::new(),
         owed: Vec::new(),
         balance: None,
+        is_retired: false,
+        lost_jobs: Vec::new(),
+        unanswered: Vec::new(),
+        unclear_answers: Vec::new(),
     }
+}
+
+#[test]
+fn lost_jobs_and_open_answers_outlast_disabling_and_only_awaited_answers_outlast_retiring() {
+    let [lost_jobs, unanswered, unclear_answers] = ["a", "b", "c"].map(|name| vec![name.to_owned()]);
+    let all = [
+        Violation::Unanswered(unanswered.clone()),
+        Violation::UnclearAnswers(unclear_answers.clone()),
+        Violation::JobsLost(lost_jobs.clone()),
+    ];
+    let disabled = DestinationFacts { is_enabled: false, lost_jobs, unanswered, unclear_answers, ..idle(100_000) };
+    assert_eq!(disabled.violations(), all);
+    assert_eq!(DestinationFacts { is_retired: true, ..disabled }.violations(), all[..1]);
 }
 
 #[test]

@@ -31,7 +31,7 @@ Exit code 0: snoozed; 3: no such check; 4: the check finds nothing, or is about 
     Acknowledge {
         /// The check's name, which the doctor prints above its findings.
         check: String,
-        /// For how long, such as 4h or 30d, and at most a year. It is required, except with --withdraw.
+        /// For how long, such as 4h or 30d. Most checks allow at most a year. It is required, except with --withdraw.
         #[arg(long = "for", value_name = "DURATION", value_parser = duration, required_unless_present = "withdraw")]
         time: Option<Duration>,
         /// Let snoozed findings count again.

@@ -10,6 +10,7 @@ use waybill_rules::rows::RowsWait;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
+use crate::rows::change::LedgerChange;
 
 /// A destination with its version in force. The columns of `destinations` and `destination_versions` explain the fields.
 #[derive(Debug)]
@@ -31,8 +32,8 @@ pub struct InForce {
     /// Whether a host that has its bundle is running. `None` if every host has dropped the bundle.
     pub is_served: Option<bool>,
     pub rows_wait: Option<Json<RowsWait>>,
-    /// The facts behind that wait, in a sentence.
-    pub what_has_changed: Option<String>,
+    /// The facts behind that wait.
+    pub what_has_changed: Option<Json<LedgerChange>>,
     pub queued_jobs: i64,
     pub unknown_outcomes: i64,
 }
@@ -46,7 +47,7 @@ pub async fn list(pool: &Pool, only: Option<&[Uuid]>) -> Result<Vec<InForce>, St
                   own.revision AS "revision!", manifest AS "manifest!", rules AS "rules!", digests AS "digests!",
                   digest AS "digest?", query_digest AS "query_digest?", receiver, coalesce(description, '{}') AS "description!: _",
                   (SELECT bool_or(is_still_served(served)) FROM served_versions AS served WHERE destination_id = own.id) AS is_served,
-                  to_jsonb(why_rows_wait(id)) AS "rows_wait: _", what_has_changed(id),
+                  to_jsonb(why_rows_wait(id)) AS "rows_wait: _", what_has_changed(id) AS "what_has_changed: _",
                   (SELECT count(*) FROM export_jobs WHERE destination_id = own.id AND status = 'Queued' AND member_of IS NULL) AS "queued_jobs!",
                   (SELECT count(*) FROM export_jobs WHERE destination_id = own.id AND status = 'OutcomeUnknown') AS "unknown_outcomes!"
            FROM destinations AS own LEFT JOIN destination_versions ON destination_id = id AND in_force_since IS NOT NULL

@@ -27,7 +27,10 @@ pub struct StoredFacts {
     pub expected: Option<ExpectedFiles>,
     pub owed: Vec<WaitingRows>,
     pub balance: Option<LastBalance>,
-    /// The keys of the four newest files whose answer is more than a week overdue.
+    /// When its present settings came into force.
+    pub settings_since: Option<Timestamp>,
+    pub lost_jobs: Vec<String>,
+    pub unclear_answers: Vec<String>,
     pub unanswered: Vec<String>,
 }
 

@@ -61,10 +61,29 @@ pub struct DueFile {
     pub standing: Option<Standing>,
 }
 
+/// A due file, with the facts from which its `why` is written.
+#[derive(Debug, Deserialize)]
+pub struct ListedFile {
+    #[serde(flatten)]
+    pub file: DueFile,
+    pub cause: Option<Cause>,
+}
+
+/// Why a file is not delivered.
+#[derive(Debug, Deserialize)]
+#[serde(tag = "code", rename_all = "snake_case")]
+pub enum Cause {
+    NoJob { why: Option<String> },
+    Skipped { by: Option<String> },
+    UnreadResult,
+    Dismissed { by: Option<String>, why: Option<String> },
+    Recorded { why: Option<String> },
+}
+
 #[derive(Debug, Deserialize)]
 pub struct DueFiles {
     /// Those that went wrong come first, and the others by their time.
-    pub listed: Vec<DueFile>,
+    pub listed: Vec<ListedFile>,
     pub counts: BTreeMap<FileState, u32>,
 }
 

@@ -14,15 +14,17 @@ SELECT jsonb_build_object(
             'deadline', (SELECT deadline FROM deliveries WHERE tenant_id = $1 AND delivery_key = page.key),
             'delivered_at', CASE WHEN job.status = 'Completed' THEN
                 coalesce(job.publish_intended_at, (SELECT max(publish_intended_at) FROM export_jobs WHERE piece_of = coalesce(job.replaces_job_id, job.id))) END,
-            'why', CASE WHEN page.period IS NOT NULL THEN (
-                            SELECT CASE WHEN closed_at IS NULL THEN format('The run got no job, because %s.', why)
-                                        ELSE format('%s skipped this run.', closed_by) END
+            'cause', CASE WHEN page.period IS NOT NULL THEN (
+                            SELECT CASE WHEN closed_at IS NULL THEN jsonb_build_object('code', 'no_job', 'why', why)
+                                        ELSE jsonb_build_object('code', 'skipped', 'by', closed_by) END
                             FROM open_periods WHERE id = page.period)
                         WHEN page.state = 'contradicted' AND page.job IN (SELECT coalesce(run_id, job_id) FROM unread_results)
-                            THEN 'The result of its import is missing or unreadable, so the import may have failed.'
+                            THEN jsonb_build_object('code', 'unread_result')
                         WHEN page.state <> 'delivered' THEN (
-                            SELECT CASE WHEN page.state = 'dismissed' THEN dismissed_by || ' dismissed it: ' || coalesce(dismissed_because, '')
-                                        WHEN state = page.state AND job_id IS NOT DISTINCT FROM page.job THEN why END
+                            SELECT CASE WHEN page.state = 'dismissed'
+                                            THEN jsonb_build_object('code', 'dismissed', 'by', dismissed_by, 'why', dismissed_because)
+                                        WHEN state = page.state AND job_id IS NOT DISTINCT FROM page.job
+                                            THEN jsonb_build_object('code', 'recorded', 'why', why) END
                             FROM problems WHERE id = page.problem OR (tenant_id = $1 AND delivery_key = page.key)
                             ORDER BY is_about_rows AND page.state = 'dismissed', closed_at DESC NULLS FIRST LIMIT 1) END)
         FROM (SELECT *, state = ANY ($5) AS went_wrong FROM due ORDER BY went_wrong DESC, due_at, destination, key LIMIT $6) AS page

@@ -1,6 +1,7 @@
 //! The record of which rows have left. Its rules are functions of the schema, because builds on all hosts share it.
 
 pub mod balance;
+pub mod change;
 pub mod decisions;
 pub mod labels;
 pub mod of_job;

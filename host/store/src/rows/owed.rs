@@ -97,6 +97,7 @@ pub struct LookedUpRow {
     pub verdict: Option<AnswerResult>,
 }
 
+/// Leaves `change` empty. [`super::change::read`] has the facts for it.
 pub async fn summary(pool: &Pool, destination: Uuid) -> Result<RecordSummary, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::describe_record_of

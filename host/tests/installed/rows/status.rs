@@ -1,11 +1,12 @@
 //! `waybill status` is not green while the partner lacks something, even if no delivery has failed.
 
 use waybill_tests::installation::ROWS;
-use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::sftp_partner::{ANSWERS, KEEPS};
 use waybill_tests::{ApiHost, Process, SftpPartner};
 
-use super::{DESTINATIONS, add, edited, next_file, payments, with_margin};
+use super::{DESTINATIONS, add, dump_while_stopped, edited, next_file, payments, sql, with_margin};
 use crate::answers::{BY_FILE, read_answers};
+use crate::database::recoveries::{recover, restore};
 
 const GREEN: &str = "Nothing needs a person";
 /// Without this, the status reports that the tests' database runs without fsync.
@@ -28,7 +29,7 @@ async fn after(acme: &SftpPartner, host: Process, interval: &str) -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_growing_backlog_rows_without_a_job_and_a_disabled_partner_need_a_person() -> anyhow::Result<()> {
+async fn prb_02_a_growing_backlog_rows_without_a_job_and_a_disabled_partner_need_a_person() -> anyhow::Result<()> {
     let acme = quiet(with_margin("once", "max_rows = 1", "").await?);
     let host = acme.host().await?;
     assert_eq!(next_file(&acme, "a").await?, [1]);
@@ -52,7 +53,8 @@ async fn a_growing_backlog_rows_without_a_job_and_a_disabled_partner_need_a_pers
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_lost_schedule_and_an_answer_that_never_comes_still_need_a_person_after_a_year() -> anyhow::Result<()> {
+async fn prb_02_a_lost_schedule_and_an_answer_that_never_comes_still_need_a_person_after_a_year() -> anyhow::Result<()>
+{
     const SCHEDULE: &str = "[[destination.schedule]]\nname = 'yearly'\ncron = '0 0 1 1 *'";
     waybill_tests::wait::clear_of_new_year().await;
     let acme = quiet(with_margin("once", "", SCHEDULE).await?);
@@ -114,4 +116,66 @@ async fn a_tenant_learns_of_its_refused_settings_and_of_jobs_that_wait_for_its_l
     let step = status.lines().find(|line| line.starts_with("    waybill partner show")).unwrap();
     as_tenant(step).says(0, &["needs attention"]);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_key_that_may_be_reused_needs_a_person_until_they_accept_that_for_these_settings() -> anyhow::Result<()> {
+    let acme = quiet(payments(&[KEEPS], "once", "balance = '90d'").await?);
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    sql(&acme, "UPDATE source.payments SET amount = 99 WHERE id = 1");
+    acme.ok("waybill partner balance acme");
+    acme.run("waybill status").says(4, &["Not balanced: acme", "If their keys were reused"]);
+    acme.ok("waybill doctor snooze balance_failed --matching acme --for 100y --reason 'keys are never reused'");
+    let host = edited(&acme, host, "90d", "90d").await?;
+    acme.until("waybill status", GREEN).await?;
+    let _host = edited(&acme, host, "ORDER BY id", "ORDER BY id DESC").await?;
+    acme.until("waybill status", "If their keys were reused").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn rows_that_a_balance_found_for_the_next_file_can_be_written_off_after_retiring() -> anyhow::Result<()> {
+    let acme = quiet(payments(&[KEEPS], "changes", "").await?);
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    acme.until("waybill doctor", "deletions_unsent").await?;
+    add(&acme, 3);
+    acme.ok("waybill partner balance acme; waybill partner retire acme --reason ended");
+    acme.run("waybill status").says(4, &["Retired, not finished"]);
+    acme.run("waybill partner balance acme --write-off --reason ended").says(0, &["Wrote off 1 row"]);
+    acme.until("waybill status", GREEN).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn prb_01_a_job_that_a_restore_has_lost_needs_a_person_until_it_is_created_again() -> anyhow::Result<()> {
+    let acme = quiet(SftpPartner::new(&[KEEPS]).await?);
+    let host = dump_while_stopped(&acme, acme.host().await?).await?;
+    for key in ["wanted", "unwanted"] {
+        acme.create(&format!("{key} --not-before 2099-01-01T00:00:00Z"));
+    }
+    acme.ok("waybill job give-up unwanted --reason 'paid by hand'");
+    acme.until("cat data/journal-*/*.jsonl", "paid by hand").await?;
+    host.stop();
+
+    let _host = restore(&acme).await?;
+    recover(&acme).says(0, &["wanted"]);
+    acme.run("waybill status").says(4, &["A restore has lost wanted before"]);
+    acme.delivered("wanted").await?;
+    acme.until("waybill status", GREEN).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_unclear_acknowledgment_still_needs_a_person_after_its_last_check() -> anyhow::Result<()> {
+    let acme = quiet(SftpPartner::with_clock(&[KEEPS, &ANSWERS.replace("{final}.ack", "status-*.txt")]).await?);
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    acme.server.put("/status-1.txt", "NO ALDER-000001")?;
+    acme.until("waybill status", "Unclear answer").await?;
+    let host = after(&acme, host, "1 day").await?;
+    acme.until("psql $DB -Atc \"SELECT 'ended' FROM looks HAVING every(ended_at IS NOT NULL)\"", "ended").await?;
+
+    let _host = after(&acme, host, "40 days").await?;
+    acme.run("waybill status").says(4, &["Unclear answer: acme, earlier files", "status-1.txt"]);
+    acme.ok("waybill doctor snooze unclear_answer --for 100y --reason 'it was about a test'");
+    acme.until("waybill status", GREEN).await.map(drop)
 }

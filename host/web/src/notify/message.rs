@@ -96,6 +96,7 @@ fn of_findings(incident: &Incident, check: &str, console: &ConsoleAddress) -> (S
         "answers_not_fetched" => "A partner's answers cannot be fetched".to_owned(),
         "answer_overdue" => "A partner's answer is overdue".to_owned(),
         "disabled_owes" => "A partner is still disabled, and work is due".to_owned(),
+        "jobs_lost" => "A restore has lost jobs that were not sent".to_owned(),
         "rows_backlog" => "A backlog of rows is not shrinking".to_owned(),
         "expiry" => "A token, key or certificate ends soon or has ended".to_owned(),
         "refused_recipients" => "Somebody does not get these mails".to_owned(),
@@ -170,11 +171,8 @@ fn ending(incident: &Incident) -> (&'static str, String) {
         return if incident.outcomes.contains_key("acknowledged") {
             ("Acknowledged", "A person has acknowledged this. It is reported again when that runs out.".to_owned())
         } else {
-            let unless = match incident.check.as_deref() {
-                Some("unclear_answer") => "after a week, whether or not the partner has decided",
-                _ => "when what it was about is dismissed, disabled, stopped or gone",
-            };
-            ("No longer reported", format!("That need not mean that it was fixed. This finding also ends {unless}."))
+            let how = "That need not mean that it was fixed. This finding also ends when what it was about is dismissed, disabled, stopped or gone.";
+            ("No longer reported", how.to_owned())
         };
     }
     let sentences = incident.outcomes.iter().map(|(outcome, count)| {

@@ -182,6 +182,14 @@ fn completed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
 }
 
 fn unknown(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
+    let settles =
+        |wanted| move |action: &Action| matches!(action, Action::Reconcile { outcome, .. } if *outcome == wanted);
+    // No other step ends the unknown outcome, which keeps its rows out of every file.
+    if record.rows.is_some() && record.partner.answer.as_ref().is_some_and(|answer| answer.kind == AnswerKind::Refused)
+    {
+        let advice = "The partner has refused this file. Correct the data, then record it as not delivered, so that its rows can be sent again.";
+        return steps.advise(advice, settles(Outcome::NotDelivered));
+    }
     if let Some(advice) = after_an_answer(record, steps) {
         return Some(advice);
     }
@@ -193,8 +201,6 @@ fn unknown(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
         }
         (None, _) => "Ask the partner whether they have the file.",
     };
-    let settles =
-        |wanted| move |action: &Action| matches!(action, Action::Reconcile { outcome, .. } if *outcome == wanted);
     steps.advise(&format!("{ask} {NOT_TWICE} If they have it, record that."), settles(Outcome::Completed)).or_else(
         || {
             let advice = format!("{ask} {NOT_TWICE} If they do not have it, record that.");

@@ -1,0 +1,30 @@
+//! Says what has changed since a ledger was written.
+
+use uuid::Uuid;
+use waybill_rules::rows::RowsWait;
+use waybill_store::rows::change::{self, LedgerChange};
+use waybill_store::{Pool, StoreError};
+
+pub(crate) async fn describe(pool: &Pool, destination: Uuid) -> Result<Option<String>, StoreError> {
+    Ok(change::read(pool, destination).await?.as_ref().and_then(sentence))
+}
+
+pub(crate) fn sentence(change: &LedgerChange) -> Option<String> {
+    let query = &change.query;
+    let (was, now) = (change.was.as_deref().unwrap_or_default(), change.now.as_deref().unwrap_or_default());
+    let mut text = match change.wait {
+        RowsWait::OtherReceiver => format!("The address was {was}, and is now {now}."),
+        RowsWait::OtherSource => format!("The query {query} read {was}, and now reads {now}."),
+        RowsWait::OtherKeyType => format!("The key of the query {query} was {was}, and is now {now}."),
+        RowsWait::EarlierFiles => format!(
+            "Rows that were skipped or written off under a former key must be skipped again. Their number is {}.",
+            change.write_offs?
+        ),
+        RowsWait::Takeover => format!("The other destination is {}.", change.other_destination.as_ref()?),
+        RowsWait::Restored | RowsWait::Purged => return None,
+    };
+    if change.was_used_before {
+        text.push_str(" That was in use before, so its own record goes on after either answer.");
+    }
+    Some(text)
+}

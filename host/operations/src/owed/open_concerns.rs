@@ -1,0 +1,50 @@
+//! Puts the concerns that the database lists into words. Snoozes are stored under these words.
+
+use uuid::Uuid;
+use waybill_store::health::{self, Concern};
+use waybill_store::{Pool, StoreError};
+
+use crate::ledger_change;
+
+/// The concerns of some tenants and destinations or of all, the newest first.
+pub(crate) async fn read(
+    pool: &Pool,
+    tenants: Option<&[Uuid]>,
+    destinations: Option<&[Uuid]>,
+    most_of_a_kind: Option<u16>,
+) -> Result<Vec<Concern>, StoreError> {
+    let mut all = health::concerns(pool, tenants, destinations, most_of_a_kind).await?;
+    for concern in &mut all {
+        if concern.kind == "rows_question" {
+            concern.why = ledger_change::describe(pool, concern.destination).await?;
+        }
+        if let Some(words) = subject_and_cause(concern) {
+            (concern.subject, concern.why) = words;
+        }
+    }
+    Ok(all)
+}
+
+/// `None` if the subject is a name, which needs no wording.
+fn subject_and_cause(concern: &Concern) -> Option<(String, Option<String>)> {
+    let recorded = concern.why.as_deref();
+    let words = |subject: &str, why: Option<&str>| Some((subject.to_owned(), why.map(str::to_owned)));
+    match (concern.kind.as_str(), concern.subject.as_str()) {
+        ("retired_owes", "queued_jobs") => {
+            words("queued jobs", Some("they wait until they are given up, or the partner is resumed"))
+        }
+        ("retired_owes", "owed_rows") => words("owed rows", Some("no next file will take them")),
+        ("retired_owes", "open_periods") => words("open periods", Some("their runs got no job")),
+        ("retired_owes", "awaited_answers") => {
+            let cause = recorded.unwrap_or("no running host has the bundle");
+            words("awaited answers", Some(&format!("a refusal would go unseen, because {cause}")))
+        }
+        ("rows_held", "restored") => words("rows that left after the backup", None),
+        ("rows_held", "earlier_files") => words("rows that were sent or written off earlier", None),
+        ("rows_question", "ledger") => words("the record of rows", recorded),
+        ("rows_missed", query) => words(&format!("what a balance or release found in the query \"{query}\""), None),
+        ("query_fails", "next_file") => words("its next file", recorded),
+        ("rows_limited" | "source_behind", "last_build") => words("its last build", recorded),
+        _ => None,
+    }
+}
