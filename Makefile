@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-rest test-all quick upgrade-check check mutants-sql services plugins prepare lint deny clean-services package dist dist-check package-check chart-check examples simulation crash-matrix chaos fuzz mysql-check large-object-check scale-check plan-check bench bench-quick bench-api bench-console screenshots
+.PHONY: help demo test test-rest test-all quick upgrade-check check mutants-sql services plugins prepare lint deny clean-services package dist dist-check package-check chart-check examples simulation ledger-simulation crash-matrix chaos fuzz mysql-check large-object-check scale-check plan-check bench bench-quick bench-api bench-console screenshots
 
 # Cargo's profile for the demo and the tests: dev builds quickly, and release is what users install.
 PROFILE = dev
@@ -61,7 +61,13 @@ examples: ## Builds the bundles of plugins/examples with their libraries, and ha
 	@tests/setup.sh examples
 	@tests/long.sh --run-ignored only plugin_commands::
 
-simulation: ## A simulated year of late rows, edits and restores for each of SEEDS=1-200, or SEEDS=36,71.
+simulation: ## Real hosts with simulated partners and operators: ARGUMENTS='--seeds 1-999 --minutes 30', or --mutants.
+	@tests/setup.sh packages
+	@tests/setup.sh bench
+	@cargo build --release --bin waybill
+	@PYTHONPATH=tests/bench target/bench/python/bin/python -B tests/simulation/main.py $(ARGUMENTS)
+
+ledger-simulation: ## A year of the ledger alone, with replicas and damaged journals, for each of SEEDS=1-200, or SEEDS=36,71.
 	@SEEDS=$(or $(SEEDS),1-200) tests/long.sh simulation::
 
 crash-matrix: ## Every point of a delivery with kill, freeze and cut. About 15 minutes.
@@ -132,7 +138,7 @@ lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@promtool check rules deploy/alerts.yml
 	@promtool test rules tests/alerts.yml
 	@tests/setup.sh tools
-	@target/tools/python/bin/ruff check --quiet --no-cache tests/bench tests/tools tests/servers tests/released plugins/python/*.py plugins/examples/workbook host/src/cli/plugin/build/python host/tests/installed/plugin_commands/mistakes.py
+	@target/tools/python/bin/ruff check --quiet --no-cache tests/bench tests/simulation tests/tools tests/servers tests/released plugins/python/*.py plugins/examples/workbook host/src/cli/plugin/build/python host/tests/installed/plugin_commands/mistakes.py
 	@target/tools/python/bin/ruff check --quiet --no-cache --line-length 120 host/src/cli/plugin/template/python
 	@tests/setup.sh bench
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released tests/tools/write_schema.py tests/tools/sql_sources.py tests/tools/kubelet.py tests/tools/chart_references.py

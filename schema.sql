@@ -1867,7 +1867,11 @@ CREATE TABLE row_balances (
     -- It could not read the source to the end.
     has_failed boolean DEFAULT false NOT NULL,
     -- Why the last balance did not run all queries to their end.
-    why_incomplete text
+    why_incomplete text,
+    -- When a balance first found delivered rows with other values, or last found more changed amounts.
+    keys_doubted_at timestamp with time zone,
+    -- How many sent rows had another amount in the last balance that ran.
+    changed_amounts bigint DEFAULT 0 NOT NULL
 );
 ALTER TABLE row_balances ADD CONSTRAINT row_balances_pkey PRIMARY KEY (destination_id);
 ALTER TABLE row_balances ADD CONSTRAINT row_balances_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);

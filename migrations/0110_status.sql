@@ -12,6 +12,9 @@ COMMENT ON COLUMN answer_folders.overdue_noted_until IS 'quotes.is_overdue is se
 
 ALTER TABLE row_balances ADD COLUMN why_incomplete text;
 COMMENT ON COLUMN row_balances.why_incomplete IS 'Why the last balance did not run all queries to their end.';
+ALTER TABLE row_balances ADD COLUMN keys_doubted_at timestamptz, ADD COLUMN changed_amounts bigint NOT NULL DEFAULT 0;
+COMMENT ON COLUMN row_balances.keys_doubted_at IS 'When a balance first found delivered rows with other values, or last found more changed amounts.';
+COMMENT ON COLUMN row_balances.changed_amounts IS 'How many sent rows had another amount in the last balance that ran.';
 UPDATE row_balances SET why_incomplete = sentence WHERE has_failed;
 
 CREATE INDEX ix_audit_lost_jobs ON audit ((detail ->> 'owed_to')) WHERE outcome = 'LostInRestore';

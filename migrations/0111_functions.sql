@@ -6976,6 +6976,7 @@ BEGIN
         'balance', (
             SELECT jsonb_build_object(
                 'why_incomplete', why_incomplete,
+                'keys_doubted_at', keys_doubted_at,
                 'can_start', can_balance AND why_rows_wait(one.id) IS NULL,
                 'awaited_since', coalesce(
                     ended_at,
@@ -7003,13 +7004,18 @@ BEGIN
             WHERE outcome = 'LostInRestore'
               AND detail ->> 'owed_to' = one.id::text
               AND (SELECT true FROM deliveries WHERE tenant_id = one.tenant_id AND delivery_key = target) IS NULL
-              -- Where a ledger selects the rows, any later file has taken those of the lost job.
+              -- Where a ledger alone selects the rows, any later file has taken those of the lost job.
               AND NOT EXISTS (
                   SELECT FROM row_records AS known, LATERAL (
                       SELECT began_at FROM row_batches
                       WHERE record_id = known.id AND kind = 'file' ORDER BY id DESC LIMIT 1
                   ) AS latest
                   WHERE destination_id = one.id AND send <> 'all' AND latest.began_at > lost.recorded_at
+                    AND EXISTS (
+                        SELECT FROM destination_versions
+                        WHERE destination_id = one.id AND in_force_since IS NOT NULL
+                          AND parameters <@ '{tenant,delivered_until}'
+                    )
               )
             ORDER BY recorded_at DESC LIMIT 4
         ),
@@ -9626,6 +9632,20 @@ COMMENT ON FUNCTION record_balance IS 'Keeps the result of a destination''s bala
 REVOKE ALL ON FUNCTION record_balance FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION record_balance TO waybill_worker;
 
+CREATE OR REPLACE FUNCTION record_changed_rows(destination uuid, has_any boolean, amounts bigint, is_by_person boolean)
+RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    UPDATE row_balances
+    SET changed_amounts = amounts,
+        keys_doubted_at = CASE
+            WHEN has_any AND (keys_doubted_at IS NULL OR amounts > changed_amounts) THEN clock_timestamp()
+            WHEN has_any OR NOT is_by_person THEN keys_doubted_at
+        END
+    WHERE destination_id = destination
+$$;
+COMMENT ON FUNCTION record_changed_rows IS 'Keeps whether a balance has found delivered rows with other values.';
+REVOKE ALL ON FUNCTION record_changed_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION record_changed_rows TO waybill_worker;
+
 CREATE OR REPLACE FUNCTION note_write_off(
     named bigint, positions int4multirange, person text, why text, is_undone boolean DEFAULT false
 ) RETURNS void
@@ -9728,6 +9748,7 @@ BEGIN
                   AND (is_missing OR why = 'unsure' OR has_no_next_file)
                   AND (SELECT job_id IS NULL FROM row_batches WHERE id = debt.batch_id)
               )
+              OR (NOT sends AND has_no_next_file AND is_surplus)
           )
         LIMIT 16384
     );
@@ -12834,6 +12855,11 @@ BEGIN
             PERFORM advance_set(OLD, NEW);
         END IF;
         PERFORM announce_state(NEW);
+        -- Recording that a file has arrived does not take back the partner's refusal of it.
+        IF NEW.status = 'Completed' AND OLD.status IN ('OutcomeUnknown', 'Failed') THEN
+            PERFORM announce_contradiction(job_id, 'The partner refused this file.', true)
+            FROM job_answers WHERE job_id = NEW.id AND result = 'refused';
+        END IF;
     END IF;
     IF is_edited AND NEW.purged_at IS NULL THEN
         PERFORM discard_kept_file(OLD, NEW);

@@ -83,6 +83,7 @@ BEGIN
         'balance', (
             SELECT jsonb_build_object(
                 'why_incomplete', why_incomplete,
+                'keys_doubted_at', keys_doubted_at,
                 'can_start', can_balance AND why_rows_wait(one.id) IS NULL,
                 'awaited_since', coalesce(
                     ended_at,
@@ -110,13 +111,18 @@ BEGIN
             WHERE outcome = 'LostInRestore'
               AND detail ->> 'owed_to' = one.id::text
               AND (SELECT true FROM deliveries WHERE tenant_id = one.tenant_id AND delivery_key = target) IS NULL
-              -- Where a ledger selects the rows, any later file has taken those of the lost job.
+              -- Where a ledger alone selects the rows, any later file has taken those of the lost job.
               AND NOT EXISTS (
                   SELECT FROM row_records AS known, LATERAL (
                       SELECT began_at FROM row_batches
                       WHERE record_id = known.id AND kind = 'file' ORDER BY id DESC LIMIT 1
                   ) AS latest
                   WHERE destination_id = one.id AND send <> 'all' AND latest.began_at > lost.recorded_at
+                    AND EXISTS (
+                        SELECT FROM destination_versions
+                        WHERE destination_id = one.id AND in_force_since IS NOT NULL
+                          AND parameters <@ '{tenant,delivered_until}'
+                    )
               )
             ORDER BY recorded_at DESC LIMIT 4
         ),

@@ -374,3 +374,17 @@ END $$;
 COMMENT ON FUNCTION record_balance IS 'Keeps the result of a destination''s balance.';
 REVOKE ALL ON FUNCTION record_balance FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION record_balance TO waybill_worker;
+
+CREATE FUNCTION record_changed_rows(destination uuid, has_any boolean, amounts bigint, is_by_person boolean)
+RETURNS void LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    UPDATE row_balances
+    SET changed_amounts = amounts,
+        keys_doubted_at = CASE
+            WHEN has_any AND (keys_doubted_at IS NULL OR amounts > changed_amounts) THEN clock_timestamp()
+            WHEN has_any OR NOT is_by_person THEN keys_doubted_at
+        END
+    WHERE destination_id = destination
+$$;
+COMMENT ON FUNCTION record_changed_rows IS 'Keeps whether a balance has found delivered rows with other values.';
+REVOKE ALL ON FUNCTION record_changed_rows FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION record_changed_rows TO waybill_worker;

@@ -39,6 +39,11 @@ BEGIN
             PERFORM advance_set(OLD, NEW);
         END IF;
         PERFORM announce_state(NEW);
+        -- Recording that a file has arrived does not take back the partner's refusal of it.
+        IF NEW.status = 'Completed' AND OLD.status IN ('OutcomeUnknown', 'Failed') THEN
+            PERFORM announce_contradiction(job_id, 'The partner refused this file.', true)
+            FROM job_answers WHERE job_id = NEW.id AND result = 'refused';
+        END IF;
     END IF;
     IF is_edited AND NEW.purged_at IS NULL THEN
         PERFORM discard_kept_file(OLD, NEW);

@@ -73,7 +73,7 @@ const ADVICE: [(&str, &str); 21] = [
     ),
     (
         "jobs_lost",
-        "Create these jobs again with the same keys. `waybill audit` has each request, with the outcome LostInRestore. If they are no longer needed, or were sent under other keys, snooze this finding.",
+        "Create these jobs again with the same keys. `waybill audit` has each request, with the outcome LostInRestore. Once all that remain are no longer needed, or were sent under other keys, snooze this finding.",
     ),
     ("schedule_stuck", "`waybill partner show` says what is wrong."),
 ];

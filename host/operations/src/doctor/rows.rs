@@ -40,7 +40,7 @@ pub(super) const CONCERNS: [(&str, &str); 9] = [
     ),
     (
         "balance_failed",
-        "Fix the cause, then run `waybill partner balance DESTINATION`. To accept it for as long as the settings stay the same, run `waybill doctor snooze balance_failed --matching DESTINATION --for 100y --reason WORDS`.",
+        "Fix the cause, then run `waybill partner balance DESTINATION`. If the query cannot be balanced, or its keys are never reused, accept that with `waybill doctor snooze balance_failed --matching TEXT --for 100y --reason WORDS`. Rows that change later are then reported only if their `amount` changes.",
     ),
 ];
 

@@ -19,8 +19,10 @@ const MOST_NAMED: usize = 10;
 
 pub(super) const PARTLY_DELIVERED: &str = "The partner may have only a part of the set. Agree with them what becomes of those files before you create a new job.";
 
-pub(super) const CANNOT_BE_COMPLETED: &str =
-    "Ask the partner to discard the files that have arrived, and give this set up. Only then create a new job.";
+pub(super) const CANNOT_BE_COMPLETED: &str = "Ask the partner to discard the files that have arrived, and give this set up. Only then create a new job. If the query has a `row_key`, first resend the rows of the discarded files.";
+
+/// The same for a set with a ledger, where a new job leaves out the rows that have arrived.
+pub(super) const REST_CAN_FOLLOW: &str = "This set cannot be completed. Give it up with its rows owed, and the next delivery takes those that have not arrived. If the partner discards a file that has arrived, resend its rows too.";
 
 /// The story of a job. If it is the job of a set, the story tells of all files.
 pub(super) fn story(record: &Record) -> Story {

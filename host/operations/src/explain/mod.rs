@@ -163,7 +163,7 @@ pub struct Record {
     waits: JobWaits,
     /// A sentence that says which rule of the destination makes the job wait.
     ruled: Option<String>,
-    conditions: Conditions,
+    pub(crate) conditions: Conditions,
     unrefused_copy: Option<String>,
     changed_query: Option<changed_query::ChangedQuery>,
     /// What a person has to weigh before replacing the job.

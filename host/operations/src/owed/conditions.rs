@@ -68,6 +68,7 @@ fn facts(stored: &StoredFacts, own_schedules: &[ScheduleState]) -> DestinationFa
         now: stored.now.0,
         is_enabled: stored.is_enabled,
         is_retired: stored.is_retired,
+        keys_doubted_at: stored.balance.as_ref().and_then(|last| Some(last.keys_doubted_at?.0)),
         lost_jobs: stored.lost_jobs.clone(),
         unanswered: stored.unanswered.clone(),
         unclear_answers: stored.unclear_answers.clone(),
@@ -86,6 +87,8 @@ fn facts(stored: &StoredFacts, own_schedules: &[ScheduleState]) -> DestinationFa
 /// A snooze applies to one text, so none of these has a figure that changes while the violation lasts.
 fn in_words(stored: &StoredFacts, violation: Violation) -> Concern {
     let rows_of = |query: String| format!("owed rows of the query \"{query}\"");
+    let settings = stored.settings_since.map(|since| format!(" A snooze ends when the settings of {since} change."));
+    let settings = settings.unwrap_or_default();
     let (kind, subject, why) = match violation {
         Violation::DueWhileDisabled => ("disabled_owes", "its due work".to_owned(), None),
         Violation::ScheduleRemoved { name, first_missed_run } => {
@@ -97,10 +100,13 @@ fn in_words(stored: &StoredFacts, violation: Violation) -> Concern {
         }
         Violation::RowsWithoutJob { query } => ("rows_without_job", rows_of(query), None),
         Violation::BacklogGrows { query } => ("rows_backlog", rows_of(query), None),
-        Violation::BalanceIncomplete { why } => {
-            // With this time in the text, a snooze ends when the settings change.
-            let settings = stored.settings_since.map(|since| format!(" The settings are those of {since}."));
-            ("balance_failed", "the balance".to_owned(), Some(why + &settings.unwrap_or_default()))
+        Violation::BalanceIncomplete { why } => ("balance_failed", "the balance".to_owned(), Some(why + &settings)),
+        Violation::KeysInDoubt(since) => {
+            let why = format!(
+                "The balance of {} found that they have other values now. If their keys were reused, the partner lacks the new rows.{settings}",
+                at(since)
+            );
+            ("balance_failed", "delivered rows".to_owned(), Some(why))
         }
         Violation::JobsLost(keys) => {
             let why = format!("A restore has lost {} before anything was sent.", newest(&keys));

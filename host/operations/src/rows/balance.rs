@@ -114,15 +114,13 @@ fn query_in_words(balanced: &BalancedQuery) -> String {
 }
 
 /// The ledger cannot tell an edited row from a new one with the same key.
-fn keys_in_doubt(balanced: &BalancedQuery) -> Option<String> {
-    let has_changed =
-        balanced.tallies.iter().any(|one| one.standing == RowStanding::Delivered && one.with_other_values > 0);
-    has_changed.then(|| {
-        format!(
-            "Delivered rows of the query \"{}\" now have other values. If their keys were reused, the partner lacks the new rows.",
-            balanced.query
-        )
-    })
+fn changed_rows(queries: &[BalancedQuery], is_by_person: bool) -> stored::ChangedRows {
+    let mut tallies = queries.iter().flat_map(|one| &one.tallies);
+    stored::ChangedRows {
+        has_any: tallies.any(|one| one.standing == RowStanding::Delivered && one.with_other_values > 0),
+        amounts: queries.iter().map(|one| one.changed_amounts.count.cast_signed()).sum(),
+        is_by_person,
+    }
 }
 
 /// Without `reach`, it looks as far back as the destination's rules say. `within` is its time limit.
@@ -131,6 +129,16 @@ pub async fn balance(
     destination: &Destination,
     reach: Option<Duration>,
     within: Duration,
+) -> Result<BalancedRows, OperationError> {
+    run(pool, destination, reach, within, true).await
+}
+
+async fn run(
+    pool: &Pool,
+    destination: &Destination,
+    reach: Option<Duration>,
+    within: Duration,
+    is_by_person: bool,
 ) -> Result<BalancedRows, OperationError> {
     let (id, version) = (destination.id, destination.version());
     let mut in_force = records_in_force(pool, destination.tenant, id, None).await?;
@@ -167,11 +175,12 @@ pub async fn balance(
     let not_run = queries.iter().find_map(|one| {
         Some(format!("The query \"{}\" was not fully checked. {}", one.query, one.why_incomplete.as_ref()?))
     });
-    let not_run = not_run.or_else(|| queries.iter().find_map(keys_in_doubt));
+    let changed = changed_rows(&queries, is_by_person);
     let balanced =
         BalancedRows { destination: id, queries, needs_person: owed.keys().any(|why| why.needs_person()), owed };
     stored::record(pool, id, &version.query_digest, &balanced.counts_in_words(), false, &batches, not_run.as_deref())
         .await?;
+    stored::record_changed_rows(pool, id, changed).await?;
     Ok(balanced)
 }
 
@@ -216,7 +225,7 @@ impl Balancer {
             && let Some(served) = stored::claim(&self.pool, &ids, &digests).await?.and_then(|id| self.registry.find(id))
         {
             self.stop
-                .run_until_cancelled(balance(&self.pool, &served.destination, None, DAILY_WITHIN))
+                .run_until_cancelled(run(&self.pool, &served.destination, None, DAILY_WITHIN, false))
                 .await
                 .transpose()?;
         }

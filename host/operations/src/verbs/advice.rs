@@ -1,13 +1,13 @@
 //! A retry is recommended only if its plan sends something.
 
-use waybill_rules::verbs::{self, Obstacle};
+use waybill_rules::verbs::{self, Arrival, Obstacle};
 use waybill_store::Pool;
 
 use super::wording;
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::explain::{Reach, Recommendation, Story};
-use crate::jobs;
+use crate::{command_line, jobs};
 
 const fn is_retry(action: &Action) -> bool {
     matches!(
@@ -32,6 +32,14 @@ pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> 
     let is_about_beneath = facts.is_run || !facts.refused().is_empty();
     let is_read_differently = story.standing.as_ref().is_some_and(|one| one.answer_with_differences.is_some());
     let give_up = Action::GiveUp { job, has_rows: facts.named.has_ledger };
+    if let Some(set) = record.conditions.set.as_ref().filter(|_| facts.has_refused_siblings)
+        && facts.named.arrival == Arrival::Delivered
+    {
+        // Refusals in several files of a set can only be given up together.
+        let whole_set = Action::GiveUp { job: JobRef { id: set.job, ..job }, has_rows: true };
+        let command = command_line::command(&whole_set).replace(command_line::ANY_ROWS_DECISION, "written-off");
+        (story.dismissal, story.way_out) = (Some(command), Some(whole_set));
+    }
     match verbs::retry(&facts, false) {
         Ok(_) if !advises_retry && is_about_beneath && !is_read_differently => {
             let advice = "Fix the cause, then retry it. That sends what was refused or not delivered in any of its files, and nothing else.";

@@ -38,6 +38,7 @@ fn idle(now: i64) -> DestinationFacts {
         removed_schedules: Vec::new(),
         owed: Vec::new(),
         balance: None,
+        keys_doubted_at: None,
         is_retired: false,
         lost_jobs: Vec::new(),
         unanswered: Vec::new(),

@@ -47,6 +47,7 @@ pub struct WaitingRows {
 #[derive(Debug, Deserialize)]
 pub struct LastBalance {
     pub why_incomplete: Option<String>,
+    pub keys_doubted_at: Option<Timestamp>,
     /// A worker is running, and neither a restore nor a question about the ledger holds the next one back.
     pub can_start: bool,
     pub awaited_since: Timestamp,

@@ -178,3 +178,24 @@ pub async fn record(
     );
     run!(pool, "record_balance", query.execute).map(drop)
 }
+
+/// What a balance has found among the rows that are sent only once. Their keys may have been reused.
+#[derive(Debug, Clone, Copy)]
+pub struct ChangedRows {
+    pub has_any: bool,
+    pub amounts: i64,
+    /// Only a balance that a person runs ends the doubt, because rows also drop out of the daily one as they age.
+    pub is_by_person: bool,
+}
+
+pub async fn record_changed_rows(pool: &Pool, destination: Uuid, found: ChangedRows) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::record_changed_rows
+         SELECT FROM record_changed_rows($1, $2, $3, $4)",
+        destination,
+        found.has_any,
+        found.amounts,
+        found.is_by_person
+    );
+    run!(pool, "record_changed_rows", query.execute).map(drop)
+}

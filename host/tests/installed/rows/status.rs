@@ -120,17 +120,44 @@ async fn a_tenant_learns_of_its_refused_settings_and_of_jobs_that_wait_for_its_l
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_key_that_may_be_reused_needs_a_person_until_they_accept_that_for_these_settings() -> anyhow::Result<()> {
-    let acme = quiet(payments(&[KEEPS], "once", "balance = '90d'").await?);
-    let host = acme.host().await?;
+    const DOUBT: &str = "If their keys were reused";
+    const ACCEPT: &str = "waybill doctor snooze balance_failed --for 100y --reason 'it was only corrected'";
+    let acme = quiet(with_margin("once", "amount = 'amount'", "balance = '30d'").await?);
+    let mut host = acme.host().await?;
     acme.delivered("a").await?;
-    sql(&acme, "UPDATE source.payments SET amount = 99 WHERE id = 1");
+    for id in [1, 2] {
+        sql(&acme, &format!("UPDATE source.payments SET amount = 99 WHERE id = {id}"));
+        acme.ok("waybill partner balance acme");
+        acme.run("waybill status").says(4, &["Not balanced: acme", DOUBT]);
+        acme.ok(ACCEPT);
+        host = after(&acme, host, "5 days").await?;
+        acme.until("waybill status", GREEN).await?;
+    }
+    add(&acme, 3);
+    acme.delivered("b").await?;
+    let host = edited(&acme, host, "ORDER BY id", "ORDER BY id DESC").await?;
+
+    // The changed rows are now older than the daily balance looks back.
+    let _host = after(&acme, host, "40 days").await?;
+    acme.until("psql $DB -Atc \"SELECT 'aged' FROM row_balances WHERE changed_amounts = 0\"", "aged").await?;
+    acme.run("waybill status").says(4, &[DOUBT]);
     acme.ok("waybill partner balance acme");
-    acme.run("waybill status").says(4, &["Not balanced: acme", "If their keys were reused"]);
-    acme.ok("waybill doctor snooze balance_failed --matching acme --for 100y --reason 'keys are never reused'");
-    let host = edited(&acme, host, "90d", "90d").await?;
-    acme.until("waybill status", GREEN).await?;
-    let _host = edited(&acme, host, "ORDER BY id", "ORDER BY id DESC").await?;
-    acme.until("waybill status", "If their keys were reused").await.map(drop)
+    acme.until("waybill status", GREEN).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_refused_file_still_needs_a_person_after_it_is_settled_as_delivered() -> anyhow::Result<()> {
+    let acme = quiet(payments(&[], "once", "").await?);
+    let _host = acme.host().await?;
+    acme.collects("a.csv");
+    acme.becomes(&acme.create("a"), "OutcomeUnknown").await?;
+    acme.ok("waybill answer add --job a --result refused --reason phoned");
+    acme.until("waybill job explain a", "then record it as not delivered").await?;
+    acme.ok("waybill job settle a --outcome delivered --evidence 'their log' --reason 'they got it'");
+    acme.run("waybill status").says(4, &["Disputed: acme"]);
+    acme.ok("waybill job retry a --reason corrected");
+    assert_eq!(next_file(&acme, "b").await?, [1, 2]);
+    acme.until("waybill status", GREEN).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -239,12 +239,12 @@ fn failed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     {
         return Some(advice);
     }
-    let anew = if record.conditions.set.as_ref().is_some_and(|set| set.has_begun) {
-        file_set::CANNOT_BE_COMPLETED
-    } else {
-        "If the file is still needed, create a new job."
-    };
-    Some(replace(record, steps).unwrap_or_else(|| steps.create(anew)))
+    let has_begun = record.conditions.set.as_ref().is_some_and(|set| set.has_begun);
+    Some(replace(record, steps).unwrap_or_else(|| match (has_begun, record.withholds_rows()) {
+        (true, true) => (file_set::REST_CAN_FOLLOW.to_owned(), super::way_out(record)),
+        (true, false) => steps.create(file_set::CANNOT_BE_COMPLETED),
+        (false, _) => steps.create("If the file is still needed, create a new job."),
+    }))
 }
 
 /// The advice to replace the job, with whatever the person has to weigh.

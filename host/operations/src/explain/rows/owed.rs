@@ -182,7 +182,10 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
         _ => return release_step(record),
     }
     Some(if has(WhyOwed::Bad) {
-        Step::new(list, "Correct the bad rows at the source. They then go into the next file.")
+        Step::new(
+            list,
+            "Correct the bad rows at the source. They then go into the next file, and this stays open until it is built. Without a schedule, create its job.",
+        )
     } else if has(WhyOwed::Held) && record.was_not_approved() {
         Step::new(
             Action::Retry(job.into()),
