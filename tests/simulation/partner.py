@@ -52,6 +52,7 @@ class Partner:
         self.files: dict[str, File] = {}
         # The name of each return, with the file that it is about if that is one of ours.
         self.returns: dict[str, File | None] = {}
+        self.removed_answers: set[str] = set()
         self.is_retired = self.is_disabled = self.has_faults = False
         (self.folder / "answers").mkdir(parents=True)
 
@@ -130,7 +131,9 @@ class Partner:
         if file.refused != file.payments:
             raise Broken(f"advice: {self.folder.name} has accepted rows of {name}, which is to count as not delivered")
         (self.folder / name).unlink()
-        (self.folder / "answers" / name).with_suffix(".txt").unlink()
+        answer = (self.folder / "answers" / name).with_suffix(".txt")
+        answer.unlink()
+        self.removed_answers.add(answer.name)
 
     def write_return(self, key: int, amount: Decimal, direction: str, about: File | None) -> None:
         name = f"return-{len(self.returns)}.xml"

@@ -122,7 +122,7 @@ def follow_explanation(partner: Partner, job: str) -> None:
     if may_give_up and story.get("way_out") and partner.has_faults and partner.random.random() < 0.3:
         give_up(partner, story["way_out"]["job"])
     elif request := advised.get("request"):
-        send(partner, request, action.get("job", job))
+        send(partner, request, action.get("job", job), (story.get("keyed_rows") or {}).get("owed", {}).get("state"))
     elif action.get("kind") == "approve":
         partner.post(f"/v1/jobs/{action['job']}/approvals", "approver", checksum=action.get("checksum"), reason=REASON)
     elif action.get("kind") == "list_owed_rows":
@@ -135,10 +135,11 @@ def follow_explanation(partner: Partner, job: str) -> None:
             partner.log(partner.post("row-releases", keys=keys(wanted), reason=REASON)["sentence"])
 
 
-def send(partner: Partner, request: Any, job: str) -> None:
+def send(partner: Partner, request: Any, job: str, state: str | None) -> None:
     """Sends a recommended request as it is, with the fields that it leaves to the person."""
     known = {"reason": REASON, "evidence": "a call", "answer": "yes"}
-    can_follow = partner.get(f"/v1/jobs/{job}")["status"] == "Failed" and not partner.is_retired
+    # The rows of a broken set can go into the next delivery. Others are given up only if they cannot be sent.
+    can_follow = state == "failed" and not partner.is_retired
     known["rows"] = "owed" if can_follow else "written_off"
     name = partner.get(f"/v1/jobs/{job}").get("file")
     if request["body"].get("outcome") == "completed" and not (partner.folder / name).exists():
@@ -210,7 +211,13 @@ def decide_owed_rows(partner: Partner) -> None:
 
 
 def ask_about_answer(partner: Partner, answer: str) -> None:
-    name = partner.get(f"/v1/answers/{answer}")["name"].removeprefix("answers/")
+    shown = partner.get(f"/v1/answers/{answer}")
+    name = shown["name"].removeprefix("answers/")
+    if shown["state"] == "unreadable":
+        # A restore has lost it. A host fetches it again, unless the partner has removed it together with its file.
+        if name in partner.removed_answers:
+            partner.post(f"/v1/answers/{answer}/dismissals", reason="that file counts as not delivered")
+        return
     file = partner.returns[name] if name in partner.returns else partner.files[name.replace(".txt", ".csv")]
     if file is None:
         partner.post(f"/v1/answers/{answer}/dismissals", reason="it belongs to another system")
