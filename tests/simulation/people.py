@@ -9,6 +9,11 @@ from installation import Refused
 from partner import Broken, Partner, Payment, keys
 
 REASON = "as advised"
+# These refusals say what the person must state instead. Any other refusal of advice fails the seed.
+ASKED_BY_REFUSALS = {
+    "EarlierAttemptsOpen": {"cannot_upload": "the partner has closed its upload"},
+    "RowsUnknown": {"rows": "owed"},
+}
 
 
 @contextmanager
@@ -147,25 +152,22 @@ def send(partner: Partner, request: Any, job: str, state: str | None) -> None:
     elif request["body"].get("outcome") == "not_delivered":
         partner.remove_refused(name)
     body = request["body"] | {name: known[name] for name in request["asks_for"]}
-    try:
-        reply = partner.post(request["path"], **body)
-    except Refused as refusal:
-        # Waybill asks for this statement only after it has shown the person the open attempts.
-        if refusal.code != "EarlierAttemptsOpen":
-            raise
-        reply = partner.post(request["path"], **body, cannot_upload="the partner has closed its upload")
+    reply = post_verb(partner, request["path"], body)
     partner.log(reply["sentence"])
     pay_by_hand(partner)
 
 
-def give_up(partner: Partner, job: str) -> None:
-    path = f"/v1/jobs/{job}/actions/give-up"
+def post_verb(partner: Partner, path: str, body: dict[str, Any]) -> Any:
     try:
-        reply = partner.post(path, rows="written_off", reason="paid by hand")
+        return partner.post(path, **body)
     except Refused as refusal:
-        if refusal.code != "RowsUnknown":
+        if refusal.code not in ASKED_BY_REFUSALS:
             raise
-        reply = partner.post(path, rows="owed", reason=REASON)
+        return partner.post(path, **body | ASKED_BY_REFUSALS[refusal.code])
+
+
+def give_up(partner: Partner, job: str) -> None:
+    reply = post_verb(partner, f"/v1/jobs/{job}/actions/give-up", {"rows": "written_off", "reason": "paid by hand"})
     partner.log(reply["sentence"])
     paid, stated = pay_by_hand(partner), reply["plan"].get("written_off") or {"count": 0, "sums": []}
     # An invalid row has no recorded amount, and then a sum says that it covers fewer rows.
