@@ -36,6 +36,14 @@ async fn run_with(acme: &SftpPartner, row: u32) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Keeps the job of this file running. Checks of earlier deliveries ask for other names, and pass.
+pub fn hold_name_check(acme: &SftpPartner, file: &'static str) -> Gate {
+    let gate = Gate::default();
+    let mut fault = Some(Fault::Wait(gate.clone()));
+    acme.server.hook(move |event| fault.take_if(|_| event.action == Action::Stat && event.path.ends_with(file)));
+    gate
+}
+
 pub async fn restore(acme: &SftpPartner) -> anyhow::Result<Process> {
     acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql; waybill database restored --reason backup");
     acme.serve(&["acme"]).await
@@ -156,7 +164,7 @@ async fn a_recovery_loses_no_removed_refusal_and_repeats_no_request_release_or_c
     acme.delivered("again").await?;
     let accept = "waybill answer add --job again --result accepted --reason phoned";
     let added = acme.ok(&format!("{accept} --json")).json()["answer"].clone();
-    let look = acme.server.hold(When::Before, Action::Stat);
+    let look = hold_name_check(&acme, "3.csv");
     acme.create("ahead");
     look.reached().await?;
     acme.ok("waybill partner run acme; waybill job cancel $(psql $DB -Atc 'SELECT job_id FROM scheduled_jobs') --reason 'paid by hand'");

@@ -1,8 +1,9 @@
 //! A database that forgot sends nothing again by itself.
 
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};
-use waybill_tests::sftp_server::{Action, When};
 use waybill_tests::{Database, Installation, SftpPartner, repository};
+
+use super::recoveries::hold_name_check;
 
 const REFUSED: &str = "history_known=false";
 
@@ -100,7 +101,7 @@ async fn ops_02_after_a_restore_nothing_promises_that_a_running_or_failed_job_ha
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let host = acme.host().await?;
     let failed = acme.unsent("failed").await?;
-    let look = acme.server.hold(When::Before, Action::Stat);
+    let look = hold_name_check(&acme, "running.csv");
     let running = acme.create("running");
     look.reached().await?;
     acme.ok("pg_dump --clean $DB >dump.sql");
