@@ -143,6 +143,10 @@ GRANT EXECUTE ON FUNCTION request_answers TO waybill_api;
 CREATE FUNCTION begin_reading(of_answer uuid, token uuid, with_rules jsonb) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
+    -- A round can outlast a restore, and the job that the answer is about may not be recovered yet.
+    IF installation_is_held() THEN
+        RETURN false;
+    END IF;
     UPDATE answers
     SET reading = token, rules = with_rules, reader = with_rules ->> 'reader', read_at = NULL, outcome = NULL
     WHERE id = of_answer AND coalesce(outcome, 'unreadable') = 'unreadable';

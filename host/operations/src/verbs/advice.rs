@@ -1,5 +1,6 @@
 //! A retry is recommended only if its plan sends something.
 
+use waybill_rules::job::status::Status;
 use waybill_rules::verbs::{self, Arrival, Obstacle};
 use waybill_store::Pool;
 
@@ -58,6 +59,12 @@ pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> 
             story.recommended = Some(Recommendation::new(&record, advice, ends.then_some(give_up)));
         }
         Ok(_) | Err(_) => {}
+    }
+    // A set cannot be given up while its last file may have arrived.
+    if let Some(Action::GiveUp { job: ended, .. }) = story.way_out
+        && waybill_store::find_job(pool, ended.id).await?.is_some_and(|job| job.status == Status::OutcomeUnknown)
+    {
+        (story.dismissal, story.way_out) = (None, None);
     }
     Ok(story)
 }
