@@ -91,7 +91,7 @@ groups:
       - alert: WaybillDoctorFinding
         expr: >-
           max by (job, namespace, check) (waybill_doctor_findings{
-            check=~"bundles|logins|refused_recipients|reload|keys|broker|undrained|unsent_events|expired_claims|frequent_reclaims|duplicate_workers|clock|disk|expiry|database_settings"
+            check=~"bundles|logins|refused_recipients|reload|keys|broker|undrained|unsent_events|expired_claims|frequent_reclaims|duplicate_workers|clock|disk|database_disk|journal_gap|expiry|database_settings"
           }) > 0
         for: 10m
         labels: { severity: warning }

@@ -229,6 +229,18 @@ COMMENT ON FUNCTION announce_problem IS
 REVOKE ALL ON FUNCTION announce_problem FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION announce_problem TO waybill_recovery;
 
+CREATE FUNCTION message_type(event_type text, incident jsonb) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE
+        -- A request for an approval is no fault, so it needs no all-clear.
+        WHEN incident ? 'approvals' THEN CASE event_type WHEN 'incident.opened' THEN 'approval.requested' END
+        ELSE event_type
+    END
+$$;
+COMMENT ON FUNCTION message_type IS
+    'The type to which a channel of mail or chat must subscribe to get this event. It is null if none gets it.';
+REVOKE ALL ON FUNCTION message_type FROM PUBLIC;
+
 CREATE FUNCTION announce_incident(what text, incident incidents, told jsonb) RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -241,10 +253,11 @@ BEGIN
             jsonb_build_object('why', incident.why, 'incident', told - 'subjects'))
     RETURNING id INTO event;
     PERFORM add_to_channel(event, kind || ':' || name) FROM webhooks
-    WHERE what = ANY (types) AND coalesce(tenant_id, tenant) = tenant
-      AND CASE kind WHEN 'notify' THEN incident.joint_id IS NULL ELSE incident.tenant_id IS DISTINCT FROM nobody END
-      -- A request for an approval is no fault, so it needs no all-clear.
-      AND NOT (kind = 'notify' AND what = 'incident.closed' AND told ? 'approvals');
+    WHERE coalesce(tenant_id, tenant) = tenant
+      AND CASE kind
+          WHEN 'notify' THEN message_type(what, told) = ANY (types) AND incident.joint_id IS NULL
+          ELSE what = ANY (types) AND incident.tenant_id IS DISTINCT FROM nobody
+      END;
     RETURN event;
 END $$;
 COMMENT ON FUNCTION announce_incident IS
@@ -356,12 +369,18 @@ GRANT EXECUTE ON FUNCTION announce_incidents TO waybill_recovery;
 
 CREATE FUNCTION tell_open_incidents() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    added text[] := ARRAY(SELECT unnest(NEW.types) EXCEPT SELECT unnest(OLD.types) WHERE OLD.kind = 'notify');
 BEGIN
-    IF TG_OP = 'INSERT' OR OLD.types = '{}' OR OLD.kind <> 'notify' THEN
+    IF added <> '{}' THEN
         PERFORM lock_incidents();
         PERFORM add_to_channel(id, 'notify:' || NEW.name)
         FROM (
-            SELECT id FROM events WHERE id IN (SELECT event_id FROM incidents WHERE joint_id IS NULL) ORDER BY id
+            SELECT id
+            FROM events
+            WHERE id IN (SELECT event_id FROM incidents WHERE joint_id IS NULL)
+              AND message_type(type, detail -> 'incident') = ANY (added)
+            ORDER BY id
         ) AS announcement;
     END IF;
     RETURN NULL;

@@ -5,6 +5,7 @@ pub(crate) mod concerns;
 mod diagnosis;
 mod rows;
 mod schedules;
+pub(crate) mod storage;
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -22,6 +23,7 @@ use waybill_store::rows::owed::{self, RowNote};
 pub use self::diagnosis::{AcknowledgedFinding, Diagnosis};
 use self::diagnosis::{note, problem, problem_at};
 use self::schedules::SchedulesAndVersions;
+pub use self::storage::DATABASE_DISK_ADVICE;
 use crate::error::OperationError;
 use crate::owed::{attention, conditions, open_concerns};
 use crate::waiting;
@@ -91,6 +93,7 @@ impl Examination {
     pub fn diagnoses(&self) -> Vec<Diagnosis> {
         [
             self.of_database(),
+            storage::diagnoses(&self.hosts, self.now),
             self.of_jobs(),
             concerns::diagnoses(&self.concerns, &self.health.destinations),
             rows::notes(&self.row_notes),
@@ -129,6 +132,8 @@ impl Examination {
             |check: &str| ["unknown_outcomes", "order_blocked", "unknown_file"].contains(&check);
         let mut diagnoses = self.diagnoses();
         diagnoses.retain(|one| one.serious && one.can_be_acknowledged() && !follows_from_a_problem(&one.check));
+        // Hosts write to their channels directly about this one.
+        diagnoses.retain(|one| one.check != "database_disk");
         let mut all: Vec<_> = diagnoses.iter().flat_map(Diagnosis::recorded).collect();
         all.retain(|one| {
             one.check != "oldest_queued" || !one.destinations.iter().all(|id| self.lists_cause_of_wait(*id))
@@ -277,7 +282,8 @@ impl Examination {
             ),
             problem(
                 "frequent_reclaims",
-                each(|one| some(one.reclaimed, "in the last hour").filter(|_| one.reclaimed >= FREQUENT_RECLAIMS)),
+                each(|one| some(one.reclaimed, "in the last hour").filter(|_| one.reclaimed >= FREQUENT_RECLAIMS))
+                    .filter(|_| !storage::explains_reclaims(&self.hosts, self.now)),
                 "Dispatchers crash, or take longer than their lease. Read their logs, or raise `[dispatcher] lease_seconds`.",
             ),
             problem(
@@ -320,7 +326,7 @@ impl Examination {
                 problem(
                     "hosts",
                     missing.map(|role| format!("no running host has the role {}", role.as_str())),
-                    "Nothing is delivered without both a worker and upkeep. Start `waybill serve`.",
+                    "Nothing is delivered without both a worker and upkeep. Start `waybill serve`. If it is running, read its log: the database's disk may be full.",
                 )
             },
             problem(
@@ -392,7 +398,7 @@ impl Examination {
         let mut diagnosis = problem(
             "bundles",
             self.hosts.iter().flat_map(|host| host.report.refused_bundles.clone()),
-            "A host that has an earlier version goes on delivering with that one. Correct the bundle.",
+            "Correct the bundle. Until then, a host that has an earlier version goes on delivering with that one, unless the change asks for encryption, signing or approval.",
         );
         for (why, unchanged) in self.hosts.iter().flat_map(|host| &host.report.refused_destinations) {
             diagnosis.destinations.entry(why.clone()).or_default().extend(unchanged);

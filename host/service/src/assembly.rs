@@ -323,6 +323,7 @@ impl Assembly<'_> {
             data: config.directories.data.clone(),
             report,
             expiries: Expiries::new(certificates),
+            disk_full_for: config.watcher.disk_full_for(),
             stop: self.stop.clone(),
             last_reload: self.last_reload.subscribe(),
             last: None.into(),

@@ -17,6 +17,7 @@ use waybill_store::events::{self, Subscription};
 use waybill_telemetry::log::error_chain;
 use waybill_upkeep::{Duties, run_periodically};
 use waybill_web::links::ConsoleAddress;
+use waybill_web::notify::Topic;
 use waybill_web::{notify, webhooks};
 
 use crate::config::Config;
@@ -33,7 +34,7 @@ pub(crate) struct DrainParts {
 
 pub(crate) struct Channels {
     parts: DrainParts,
-    /// The channels of mail and chat that are in force and enabled.
+    /// The channels of mail and chat that are in force and are told of problems.
     pub direct: watch::Sender<Vec<Arc<notify::Channel>>>,
     /// Takes each new drain with the name of its duty.
     starter: mpsc::UnboundedSender<(&'static str, Drain)>,
@@ -87,16 +88,20 @@ impl Channels {
         let mut direct = Vec::new();
         for one in &config.notify {
             let channel = Arc::new(notify::Channel::new(one, console.clone())?);
-            direct.extend(one.enabled.then(|| Arc::clone(&channel)));
+            direct.extend(one.gets(Topic::Problems).then(|| Arc::clone(&channel)));
             drains.push(channel.drain(pool.clone(), owner, *policy, retire.clone()).checked()?);
-            let types = notify::EVENTS.into_iter().filter(|_| one.enabled).map(str::to_owned).collect();
             subscriptions.push(Subscription {
                 kind: "notify",
                 name: one.name.clone(),
-                types,
+                types: one.message_types(),
                 tenant: None,
                 recipients: one.to.clone(),
             });
+        }
+        for (topic, what) in [(Topic::Problems, "problems"), (Topic::Approvals, "requests for approval")] {
+            if config.notify.iter().any(|one| one.enabled) && !config.notify.iter().any(|one| one.gets(topic)) {
+                tracing::warn!("no channel of this host is told of {what}; check `only` under [[notify]]");
+            }
         }
         Ok(PreparedChannels { drains, direct, subscriptions, retire })
     }

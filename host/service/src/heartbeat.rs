@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::Instant;
@@ -11,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_broker::Nats;
 use waybill_plugin::Registry;
+use waybill_rules::job::status::Role;
 use waybill_store::hosts::{self, HEARTBEAT, HostReport, HostRole, Refusals};
 use waybill_store::{Pool, SchemaError, StoreError};
 
@@ -31,6 +33,8 @@ pub(crate) struct Heartbeat {
     /// The fields of the report that never change.
     pub report: HostReport,
     pub expiries: Expiries,
+    /// How long the database's disk counts as full after a refused statement.
+    pub disk_full_for: Duration,
     /// Shuts the host down.
     pub stop: CancellationToken,
     pub last_reload: watch::Receiver<LastReload>,
@@ -42,6 +46,7 @@ pub(crate) struct Beat {
     refused: Refusals,
     serves: Vec<Uuid>,
     broker_unreachable: bool,
+    database_full: bool,
     reload: LastReload,
 }
 
@@ -55,11 +60,14 @@ impl Heartbeat {
         };
         let refused = self.refusals.as_ref().map(|refusals| refusals.borrow().clone()).unwrap_or_default();
         let reload = self.last_reload.borrow().clone();
+        let since_full = waybill_store::since_disk_was_full();
+        let database_full = since_full.is_some_and(|since| since < self.disk_full_for);
         if last.as_ref().is_some_and(|last| {
             last.at.elapsed() < HEARTBEAT
                 && last.serves == serves
                 && last.refused == refused
                 && last.reload == reload
+                && last.database_full == database_full
                 && last.broker_unreachable == broker_unreachable
         }) {
             return Ok(());
@@ -93,10 +101,16 @@ impl Heartbeat {
             reload_refused: reload.is_refused,
             needs_restart: reload.needs_restart.clone(),
             refused_logins: self.refused_logins().await,
+            database_full,
+            database_full_at: since_full.map(|since| (theirs - since).into()),
+            journal_gap: match self.pools.iter().find(|pool| pool.role() == Role::Worker) {
+                Some(pool) => waybill_store::journal_gap(pool).await,
+                None => None,
+            },
             ..self.report.clone()
         };
         hosts::heartbeat(&self.pool, &self.name, &self.roles, &serves, &report).await?;
-        *last = Some(Beat { at: Instant::now(), refused, serves, broker_unreachable, reload });
+        *last = Some(Beat { at: Instant::now(), refused, serves, broker_unreachable, database_full, reload });
         Ok(())
     }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
+use waybill_operations::doctor::DATABASE_DISK_ADVICE;
 use waybill_store::hosts::{self, HostRole};
 use waybill_store::{Pool, StoreError, health};
 use waybill_telemetry::log::error_chain;
@@ -86,12 +87,27 @@ impl SelfCheck {
                 Err(_) if pool.is_locked_out().await => {
                     return Some(format!("The database refuses the login {login}."));
                 }
-                Err(_) => return Some("The database cannot be reached.".to_owned()),
+                Err(_) => {
+                    return Some(
+                        "The database cannot be reached. Check that it runs, and that its disk has room.".to_owned(),
+                    );
+                }
             }
+        }
+        if self.is_disk_full().await {
+            return Some(format!("The database's disk is full. {DATABASE_DISK_ADVICE}"));
         }
         // A check that failed in a short outage is not repeated at once, and must not make that outage look long.
         let keeps_failing = self.failed_runs.iter().any(|runs| runs.0.load(Ordering::Relaxed) > 1);
         keeps_failing.then(|| "The statements that look for failures keep failing.".to_owned())
+    }
+
+    /// The refused statement may be that of another host, which has no channels.
+    async fn is_disk_full(&self) -> bool {
+        waybill_store::since_disk_was_full().is_some_and(|since| since < self.settings.disk_full_for())
+            || hosts::list(&self.recovery)
+                .await
+                .is_ok_and(|hosts| hosts.iter().any(|host| host.running && host.report.database_full))
     }
 
     /// `warned` has the channels that have heard of an outage, and not yet of its end.
@@ -121,7 +137,11 @@ impl SelfCheck {
     /// Says why the installation cannot work or notify, although this host can use the database.
     async fn obstacle(&self) -> Result<Option<String>, StoreError> {
         let (health, hosts) = (health::read(&self.recovery).await?, hosts::list(&self.recovery).await?);
-        let mut channels = health.channels.iter().filter(|one| one.name.starts_with("notify:")).peekable();
+        // A working channel for approvals tells nobody of a failure. A host without channels relies on those of others.
+        let own = self.channels.borrow().clone();
+        let counts = |name: &str| own.is_empty() || own.iter().any(|channel| channel.name() == name);
+        let mut channels =
+            health.channels.iter().filter(|one| one.name.strip_prefix("notify:").is_some_and(counts)).peekable();
         let is_mute = channels.peek().is_some()
             && channels.all(|one| one.retrying + one.dead > 0 || one.oldest_unsent_seconds > UNSENT_TOO_LONG_SECONDS);
         let has_worker = hosts.iter().any(|host| {

@@ -175,6 +175,14 @@ pub struct Watcher {
     pub heartbeat_url: Option<String>,
 }
 
+impl Watcher {
+    /// How long the database's disk counts as full after a refused statement. Many statements succeed on a full disk, so a
+    /// success proves nothing.
+    pub(crate) fn disk_full_for(&self) -> Duration {
+        Duration::from_secs(10 * u64::from(self.checks_every_seconds))
+    }
+}
+
 impl Default for Watcher {
     fn default() -> Self {
         Self {

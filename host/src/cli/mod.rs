@@ -38,7 +38,8 @@ mod tenant;
 mod token;
 mod verbs;
 
-use std::path::PathBuf;
+use std::io::IsTerminal as _;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -208,6 +209,7 @@ pub fn main() -> ExitCode {
 }
 
 async fn run(common: &Common, output: Output, command: Command) -> anyhow::Result<Ended> {
+    mention_unread_config(common, output, &command);
     let needs_config = !matches!(
         command,
         Command::Plugin(_) | Command::Demo(_) | Command::Manual(_) | Command::Config(config::ConfigCommand::Check(_))
@@ -249,6 +251,32 @@ async fn run(common: &Common, output: Output, command: Command) -> anyhow::Resul
     };
     backend.close().await;
     ended
+}
+
+/// A configuration is read only if it is named. Scripts are told so only by the commands that are about the configuration.
+fn mention_unread_config(common: &Common, output: Output, command: &Command) {
+    const UNREAD: &str =
+        "waybill.toml in this folder is not read; to use it, add --config waybill.toml or set WAYBILL_CONFIG";
+    if common.config.is_some() || !Path::new("waybill.toml").is_file() {
+        return;
+    }
+    let is_relevant = match command {
+        Command::Serve { .. } => {
+            tracing::warn!("{UNREAD}");
+            return;
+        }
+        Command::Config(_) | Command::Notify(_) => true,
+        Command::Plugin(_)
+        | Command::Demo(_)
+        | Command::Manual(_)
+        | Command::Login(_)
+        | Command::Logout
+        | Command::Profiles => false,
+        _ => std::io::stderr().is_terminal(),
+    };
+    if is_relevant && common.profile.is_none() && !output.is_json() {
+        output.notice(&format!("note: {UNREAD}"));
+    }
 }
 
 /// Prints an operation's refusal as the command's result. Every other error is passed on.

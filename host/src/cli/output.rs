@@ -1,8 +1,10 @@
 //! What commands print: text for people, JSON for scripts, one shape for errors.
 
 use std::io::{IsTerminal as _, Write as _};
+use std::time::Duration;
 
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, presets};
+use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 use serde_json::{Value, json};
 use waybill_api::requests::fields::Done;
@@ -75,6 +77,19 @@ impl Output {
             Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(false),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Shows what is under way and for how long, until it is dropped. It is drawn on standard error, and only on a terminal.
+    pub fn spinner(self, what: &'static str) -> ProgressBar {
+        let spinner = if self.json { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
+        if let Ok(style) = ProgressStyle::with_template("{spinner} {msg} ({elapsed_precise})") {
+            spinner.set_style(style);
+        }
+        if !spinner.is_hidden() {
+            spinner.set_message(what);
+            spinner.enable_steady_tick(Duration::from_millis(120));
+        }
+        spinner
     }
 
     /// Refuses a command that would have to ask, if nobody can answer.

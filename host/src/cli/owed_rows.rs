@@ -44,9 +44,10 @@ impl Balance {
             );
         }
         let back_seconds = back.map(|back| u32::try_from(back.as_secs()).unwrap_or(u32::MAX));
-        output.say("Reading the source…")?;
+        let spinner = output.spinner("Comparing the source's rows with the ledger");
         let balanced =
             backend.ask(&tenant, by.name.is_some().then_some(&by), BalanceRows { destination, back_seconds }).await?;
+        spinner.finish_and_clear();
         output.answer(&balanced, || balanced.sentence.clone())?;
         Ok(if balanced.about.needs_person { Ended::Refused } else { Ended::Done })
     }

@@ -65,6 +65,7 @@ pub type Refusals = BTreeMap<String, Vec<Uuid>>;
 /// What only the host can know.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct HostReport {
     /// How far its clock is ahead of the database's.
     pub clock_ahead_seconds: f64,
@@ -92,6 +93,20 @@ pub struct HostReport {
     pub needs_restart: Vec<String>,
     /// Its logins that the database refuses.
     pub refused_logins: Vec<String>,
+    /// When the database last refused one of its statements for lack of disk space.
+    pub database_full_at: Option<Timestamp>,
+    /// That refusal is recent, so the disk may still be full.
+    pub database_full: bool,
+    /// The latest gap that a failed write has left in its journal.
+    pub journal_gap: Option<JournalGap>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JournalGap {
+    /// The machine and the data directory.
+    pub place: String,
+    /// The time of the first delivery after the gap. The journal covers only later backups. Null if there is none yet.
+    pub ended_at: Option<Timestamp>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]

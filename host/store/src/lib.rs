@@ -31,6 +31,7 @@ pub mod order;
 mod outbox;
 mod outcomes;
 pub mod owed;
+pub mod piece_content;
 pub mod pieces;
 mod recovery;
 mod replacements;
@@ -62,7 +63,7 @@ pub use attempts::watch_stop::watch_stop;
 pub use database::boundary::REREAD_WITHIN;
 pub use database::clock::clock;
 pub use database::environment;
-pub use database::error::StoreError;
+pub use database::error::{StoreError, since_disk_was_full};
 pub use database::found::{JobSnapshot, found};
 pub use database::installation::{Installation, SchemaError, installation, needed_schema};
 pub use database::login::{LoginFiles, read_secret};
@@ -153,7 +154,7 @@ pub use restores::accept_loss::{LossAcceptance, LossAcceptanceOutcome, LossOf, a
 pub use restores::close_held::close_held;
 pub use restores::database_state::{DatabaseState, HeldBack, database_state, forgotten_deliveries, waits_for_standby};
 pub use restores::declare_restore::declare_restore;
-pub use restores::handover::present_journal;
+pub use restores::handover::{journal_gap, present_journal};
 pub use restores::hold::{
     CounterInHold, HeldJob, Hold, OrderInHold, RowsInHold, hold_after, installation_is_held, read_hold,
     standing_order_is_held,

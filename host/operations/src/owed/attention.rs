@@ -114,6 +114,7 @@ pub async fn read(
     let mut findings = findings::recorded(pool).await?;
     // These were read just now.
     findings.retain(|one| one.check != "hosts" && CONCERNS.iter().all(|(kind, ..)| *kind != one.check));
+    findings.extend(crate::doctor::storage::full_disk(pool, &hosts).await?);
     if let Some(tenants) = tenants.filter(|_| !findings.is_empty()) {
         let visible = crate::destinations::states_of_tenants(pool, tenants, destinations).await?;
         findings = findings.into_iter().filter_map(|finding| for_tenant(finding, &visible)).collect();
@@ -142,7 +143,7 @@ fn for_tenant(finding: RecordedFinding, visible: &[DestinationState]) -> Option<
     let own = visible.iter().filter(|one| finding.destinations.contains(&one.id));
     let (destinations, names): (Vec<_>, Vec<_>) = own.map(|one| (one.id, one.name.as_str())).unzip();
     match finding.check.as_str() {
-        "restore" => Some(finding),
+        "restore" | "database_disk" => Some(finding),
         _ if destinations.is_empty() => None,
         // Their texts can quote the settings of other tenants.
         "bundles" | "hosts_disagree" => {

@@ -92,45 +92,60 @@ impl Follower {
         let mut interrupted = std::pin::pin!(tokio::signal::ctrl_c());
         let (began, mut ticks) = (Instant::now(), interval(EVERY));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let spinner = self.output.spinner("Reading the job");
         loop {
-            tokio::select! {
+            let read = async {
+                ticks.tick().await;
+                session.call(JobEvents { job: followed.clone() }).await
+            };
+            let progress = tokio::select! {
+                biased;
                 caught = &mut interrupted => {
                     caught?;
+                    spinner.finish_and_clear();
+                    if self.only_waits {
+                        let text = format!("Stopped waiting. The job goes on: waybill job watch {followed}");
+                        self.output.notice(&text);
+                    }
                     return Ok(Ended::TryAgain);
                 }
-                _ = ticks.tick() => {}
+                progress = read => progress?,
+            };
+            let is_time_up = timeout.is_some_and(|timeout| began.elapsed() >= timeout);
+            if let Some(ended) = spinner.suspend(|| self.report(&progress, is_time_up))? {
+                return Ok(ended);
             }
-            let progress = session.call(JobEvents { job: followed }).await?;
-            let JobProgress { job, delivery, .. } = &progress;
-            let awaits_reply = progress.commit_reply == Some(CommitReply::BeingRead);
-            let is_over = progress.settled && delivery.state.is_settled() && delivery.job == job.id;
-            if !awaits_reply && (!self.print_news(&progress, is_over)? || is_over) {
-                return Ok(Ended::Done);
-            }
-            followed = delivery.job.to_string();
-            if delivery.job != job.id {
-                self.last_status.clear();
-                let text = format!("Following job {followed}, which has the same delivery key.");
-                if !self.output.follow(&json!({ "kind": "Follows", "job": followed, "text": text }), || text.clone())? {
-                    return Ok(Ended::Done);
-                }
-            } else if self.only_waits && progress.needs_a_person {
-                let explain = command(&Action::Explain(*job));
-                self.output.remark(&format!("The delivery stays open until a person acts: {explain}"))?;
-                return Ok(Ended::Refused);
-            } else if progress.waits_for_a_person {
-                self.output.say(&format!("Only a person can settle it now: {}", command(&Action::Explain(*job))))?;
-                return Ok(Ended::Refused);
-            } else if timeout.is_some_and(|timeout| began.elapsed() >= timeout) {
-                let text = format!(
-                    "The time is up. The job is {}, and its delivery goes on: {}",
-                    progress.state,
-                    command(&Action::Watch(*job))
-                );
-                self.output.remark(&text)?;
-                return Ok(Ended::TryAgain);
-            }
+            spinner.set_message(activity(&progress));
+            followed = progress.delivery.job.to_string();
         }
+    }
+
+    /// Prints what one reading has found. Returns `None` if there is more to wait for.
+    fn report(&mut self, progress: &JobProgress, is_time_up: bool) -> anyhow::Result<Option<Ended>> {
+        let JobProgress { job, delivery, state, .. } = progress;
+        let awaits_reply = progress.commit_reply == Some(CommitReply::BeingRead);
+        let is_over = progress.settled && delivery.state.is_settled() && delivery.job == job.id;
+        Ok(if !awaits_reply && (!self.print_news(progress, is_over)? || is_over) {
+            Some(Ended::Done)
+        } else if delivery.job != job.id {
+            self.last_status.clear();
+            let text = format!("Following job {}, which has the same delivery key.", delivery.job);
+            let document = json!({ "kind": "Follows", "job": delivery.job, "text": text });
+            (!self.output.follow(&document, || text)?).then_some(Ended::Done)
+        } else if self.only_waits && progress.needs_a_person {
+            let explain = command(&Action::Explain(*job));
+            self.output.remark(&format!("The delivery stays open until a person acts: {explain}"))?;
+            Some(Ended::Refused)
+        } else if progress.waits_for_a_person {
+            self.output.say(&format!("Only a person can settle it now: {}", command(&Action::Explain(*job))))?;
+            Some(Ended::Refused)
+        } else if is_time_up {
+            let watch = command(&Action::Watch(*job));
+            self.output.remark(&format!("The time is up. The job is {state}, and its delivery goes on: {watch}"))?;
+            Some(Ended::TryAgain)
+        } else {
+            None
+        })
     }
 
     /// Returns false once the reader has gone.
@@ -158,6 +173,18 @@ impl Follower {
             return self.output.follow(&document, || format!("{state}: {}", receipt.unwrap_or(status)));
         }
         Ok(true)
+    }
+}
+
+/// What the spinner says.
+fn activity(progress: &JobProgress) -> &'static str {
+    match progress.state.parse() {
+        Ok(Status::Queued) if progress.wait.is_none() => "Waiting for a host",
+        Ok(Status::Running) => "Preparing the file",
+        Ok(Status::Delivering) => "Sending the file",
+        Ok(Status::OutcomeUnknown) => "Checking whether the file has arrived",
+        _ if progress.commit_reply == Some(CommitReply::BeingRead) => "Reading the partner's reply",
+        _ => "Waiting",
     }
 }
 

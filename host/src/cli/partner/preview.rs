@@ -60,7 +60,9 @@ impl Preview {
             lines: Some(self.lines),
             with_content: self.output.is_some(),
         };
+        let spinner = output.spinner("Building the file, without sending it");
         let mut preview = backend.ask(&self.tenant, Some(&self.by), request).await?;
+        spinner.finish_and_clear();
         let mut text = preview.in_words();
         if let Some(path) = &self.output {
             if preview.members.is_empty() {

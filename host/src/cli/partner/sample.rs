@@ -35,7 +35,9 @@ impl Sample {
             scope: self.scope.into_iter().collect(),
             rows: Some(self.rows),
         };
+        let spinner = output.spinner("Running the query");
         let sample = backend.ask(&self.tenant, Some(&self.by), request).await?;
+        spinner.finish_and_clear();
         let rows = sample.rows.iter().map(|row| row.iter().map(|value| value.as_deref().unwrap_or("NULL")));
         let note = if sample.may_be_withheld {
             "\nRows that have left are shown too. Without --rows, `waybill partner preview` shows only those that are due."

@@ -1,8 +1,19 @@
 //! Database errors, sorted by the only thing that matters to a writer: was it written?
 
 use std::error::Error;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use waybill_rules::job::status::UnknownName;
+
+/// PostgreSQL cannot be asked for its free space, and a full disk fails only the statements that need a new page. So the
+/// process remembers the latest such failure, whichever pool had it.
+static DISK_FULL_AT: Mutex<Option<Instant>> = Mutex::new(None);
+
+/// How long ago the database last refused a statement of this process because its disk was full.
+pub fn since_disk_was_full() -> Option<Duration> {
+    DISK_FULL_AT.lock().unwrap_or_else(PoisonError::into_inner).map(|at| at.elapsed())
+}
 
 /// Why a statement gave no usable result.
 #[derive(Debug, thiserror::Error)]
@@ -34,6 +45,9 @@ impl StoreError {
     /// [`StoreError::never_sent`], since sqlx reports both as the same I/O error.
     pub(crate) fn sort(act: &'static str, error: sqlx::Error) -> Self {
         use sqlx::Error as E;
+        if matches!(&error, E::Database(answer) if answer.code().as_deref() == Some(sqlstate::DISK_FULL)) {
+            *DISK_FULL_AT.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        }
         match error {
             E::PoolTimedOut
             | E::PoolClosed
@@ -98,6 +112,7 @@ pub(crate) fn stored<T: std::str::FromStr<Err = UnknownName>>(act: &'static str,
 pub(crate) mod sqlstate {
     pub const UNIQUE_VIOLATION: &str = "23505";
     pub const FOREIGN_KEY_VIOLATION: &str = "23503";
+    pub const DISK_FULL: &str = "53100";
     pub const LOCK_NOT_AVAILABLE: &str = "55P03";
     pub const DEADLOCK_DETECTED: &str = "40P01";
     pub const FINAL_NAME_HELD: &str = "WB006";

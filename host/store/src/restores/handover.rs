@@ -13,6 +13,7 @@ use super::journal_entries::journal_requests;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
+use crate::hosts::JournalGap;
 
 /// A statement hands in about this much.
 const PAGE_BYTES: usize = 1 << 20;
@@ -50,6 +51,16 @@ pub async fn present_journal(pool: &Pool) -> Result<(), StoreError> {
         }
     }
     if is_worker { journal_requests(pool, state.id).await } else { Ok(()) }
+}
+
+/// The latest gap in the journal of a worker's pool. A journal that cannot be opened has one that has not ended.
+pub async fn journal_gap(pool: &Pool) -> Option<JournalGap> {
+    let journal = &pool.witness()?.journal;
+    let ended_at = match journal.with_files(Journal::end).await {
+        Ok((state, _)) => state.gap?.next_publish,
+        Err(_) => None,
+    };
+    Some(JournalGap { place: place(journal), ended_at })
 }
 
 /// Returns the ids of the forgotten lines, and whether the journal lacks a part that may be newer than the backup.

@@ -41,6 +41,13 @@ pub(super) struct State {
     pub last_file: u64,
     /// The Julian day of the latest entry. Each day begins a file, so that old entries can be removed.
     day: Option<i32>,
+    pub gap: Option<Gap>,
+}
+
+/// The latest failure to write. Only a later publish that a backup knows proves that the gap is older than that backup.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Gap {
+    pub next_publish: Option<Timestamp>,
 }
 
 #[derive(Debug)]
@@ -55,6 +62,7 @@ pub(crate) struct Journal {
 struct Batch {
     text: Vec<u8>,
     day: Option<i32>,
+    last_publish: Option<Timestamp>,
     needs_flush: bool,
     callers: Vec<oneshot::Sender<Result<(), String>>>,
 }
@@ -79,6 +87,7 @@ impl Journal {
                 batch.text.push(b'\n');
                 serde_json::to_writer(&mut batch.text, line).map_err(|error| self.failure(&error))?;
                 batch.day = batch.day.max(line.at.map(|at| at.0.to_julian_day()));
+                batch.last_publish = batch.last_publish.max(line.at.filter(|_| line.part == "publish"));
                 batch.needs_flush |= line.part != "outcome";
             }
             batch.callers.push(caller);
@@ -121,7 +130,7 @@ impl Journal {
         let written = self.write(&batch).or_else(|error| {
             tracing::error!(folder = %self.folder.display(), %error, "the journal cannot be written, so a restore to before now would need facts from the partners");
             let (file, state) = self.lock()?;
-            save(&file, State { last_file: state.last_file + 1, ..state })
+            save(&file, State { last_file: state.last_file + 1, gap: Some(Gap { next_publish: None }), ..state })
         });
         for caller in batch.callers {
             // A caller that has gone publishes nothing.
@@ -130,18 +139,19 @@ impl Journal {
     }
 
     fn write(&self, batch: &Batch) -> io::Result<()> {
-        let (lock, state) = self.lock()?;
+        let (lock, mut state) = self.lock()?;
         let mut file = match present(File::options().append(true).open(self.file(state.last_file)))? {
             Some(file) if batch.day <= state.day && file.metadata()?.len() < FILE_BYTES => file,
             _ => {
                 self.trim(MOST_BYTES - FILE_BYTES, KEPT_FOR)?;
-                self.begin_file(
-                    &lock,
-                    State { last_file: state.last_file + 1, day: batch.day.max(state.day), ..state },
-                )?
+                state = State { last_file: state.last_file + 1, day: batch.day.max(state.day), ..state };
+                self.begin_file(&lock, state)?
             }
         };
         file.write_all(&batch.text)?;
+        if batch.last_publish.is_some() && state.gap.is_some_and(|gap| gap.next_publish.is_none()) {
+            save(&lock, State { gap: Some(Gap { next_publish: batch.last_publish }), ..state })?;
+        }
         drop(lock);
         if batch.needs_flush { file.sync_data() } else { Ok(()) }
     }
@@ -162,8 +172,12 @@ impl Journal {
             return Ok((file, state));
         }
         // Under its new id, this journal does not pass for the one that has lost its state.
-        let state =
-            State { id: Uuid::new_v4(), last_file: self.files()?.first().map_or(1, |(last, _)| last + 1), day: None };
+        let state = State {
+            id: Uuid::new_v4(),
+            last_file: self.files()?.first().map_or(1, |(last, _)| last + 1),
+            day: None,
+            gap: None,
+        };
         self.begin_file(&file, state)?;
         Ok((file, state))
     }
@@ -267,11 +281,14 @@ mod tests {
         publish(&journal, 1).await;
         std::os::unix::fs::symlink("/dev/full", journal.file(3)).unwrap();
         publish(&journal, 2).await;
+        let end_of_gap = || journal.end().unwrap().0.gap.unwrap().next_publish.map(|at| at.0.unix_timestamp());
+        assert_eq!(end_of_gap(), None);
         fs::remove_file(journal.file(3)).unwrap();
         fs::write(journal.file(3), "").unwrap();
         publish(&journal, 3).await;
         publish(&journal, 4).await;
         assert_eq!(days(&journal), [1, 0, 3, 4]);
+        assert_eq!(end_of_gap(), Some(3 * 86_400));
         for number in [1, 2, 3, 5] {
             File::open(journal.file(number)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
         }

@@ -7,7 +7,8 @@ use anyhow::Context as _;
 use serde_json::Value;
 use uuid::Uuid;
 use waybill_store::DeliveryOutcome;
-use waybill_tests::SeededDatabase;
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{SeededDatabase, SftpPartner};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cli_01_watch_follows_a_job_until_it_is_settled() -> anyhow::Result<()> {
@@ -53,5 +54,27 @@ async fn cli_01_an_interrupt_ends_the_watch_of_what_is_not_settled() -> anyhow::
     assert!(Command::new("kill").args(["-INT", &watching.id().to_string()]).status()?.success());
     assert_eq!(watching.wait()?.code(), Some(5));
     db.waybill(&["watch", &Uuid::new_v4().to_string()])?.says(3, &["NotFound"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn only_a_terminal_shows_progress_and_an_interrupted_wait_says_that_the_job_goes_on() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    let _host = acme.serve(&["acme"]).await?;
+    let on_terminal =
+        |command: &str| format!("unset WAYBILL_CONFIG; TERM=xterm exec script -qefc '{command}' /dev/null");
+    let for_people = ["Building the file", "waybill.toml in this folder is not read"];
+    acme.run(&on_terminal("waybill partner preview acme")).says(0, &for_people);
+    acme.run(&on_terminal("waybill partner preview acme --json")).says(0, &[]).omits(&for_people);
+    acme.ok("unset WAYBILL_CONFIG; waybill partner preview acme").omits(&for_people);
+
+    // The first delivery tests the server with uploads of its own.
+    acme.delivered("first").await?;
+    let _upload = acme.hold_close(".part");
+    let terminal =
+        acme.start(&on_terminal("echo $$ >pid; exec waybill job create --destination acme --key slow --wait"))?;
+    terminal.logs("Sending the file").await?;
+    acme.ok("kill -INT $(cat pid)");
+    terminal.logs("The job goes on: waybill job watch").await?;
     Ok(())
 }

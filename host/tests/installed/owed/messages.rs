@@ -5,7 +5,7 @@ use waybill_tests::api_host::{documents, receiver};
 use waybill_tests::certificates::Authority;
 use waybill_tests::services::free_port;
 use waybill_tests::sftp_partner::KEEPS;
-use waybill_tests::{ApiHost, Process, SftpPartner, repository};
+use waybill_tests::{ApiHost, Installation, Process, SftpPartner, repository};
 
 use super::daily_at_once;
 use crate::http::console::browse;
@@ -23,7 +23,7 @@ pub(super) async fn with_broken_export() -> anyhow::Result<SftpPartner> {
 }
 
 /// Starts a mail server, and returns it with the channel `ops` that writes to it.
-pub(super) async fn mail_server(acme: &SftpPartner) -> anyhow::Result<(Process, String)> {
+pub(crate) async fn mail_server(acme: &Installation) -> anyhow::Result<(Process, String)> {
     let (root, port, authority) = (repository().display().to_string(), free_port()?, Authority::new("mail")?);
     let identity = authority.signed(&["localhost"])?;
     std::fs::write(acme.path("mail.pem"), identity.key_pem() + &identity.pem())?;
@@ -67,6 +67,13 @@ async fn con_01_a_nightly_export_breaks_one_mail_leads_to_the_cause_and_one_clic
 
     assert_eq!(api_host.server.read(&format!("/{key}.csv")), Some("name,price\r\nAnn Canary,25\r\n".into()));
     assert_eq!(api_host.publishes(&key), 1);
+    // The delay counts from the scheduled time, although the job of the retry is younger.
+    let delay = "SELECT extract(epoch FROM max(publish_intended_at) - min(occurrence)) FROM export_jobs";
+    let delay: f64 = api_host.ok(&format!("psql $DB -Atc '{delay}'")).stdout.trim().parse()?;
+    let month = api_host.admin.get("/v1/statistics?period=month&time_zone=Asia/Kolkata");
+    let day = &month.json["destinations"][0]["intervals"][0];
+    assert!(day["rows"] == 1 && (day["longest_seconds"].as_f64().unwrap() - delay).abs() < 0.001, "{day}");
+    assert!(month.at("/intervals/29/start").contains("T18:30:00"));
     server.logs("1 file was delivered in the end").await?;
     let subjects: Vec<_> = mails(&server).into_iter().skip(1).map(|mail| mail["subject"].clone()).collect();
     assert_eq!(subjects, [format!("[Waybill] Resolved: {key} for acme is delivered")]);
@@ -82,12 +89,17 @@ async fn an_approver_gets_one_request_however_long_the_file_waits() -> anyhow::R
     acme.edit("partners/acme/destinations.toml", "row_key =", "amount = 'amount'\ncurrency = 'EUR'\nrow_key =");
     acme.frequent_checks();
     let (server, channel) = mail_server(&acme).await?;
-    let api_host = ApiHost::of(acme, &channel).await?;
+    let channels = format!("{channel}only = 'problems'\n{}only = 'approvals'\n", channel.replace("'ops", "'finance"));
+    let api_host = ApiHost::of(acme, &channels).await?;
     let job = api_host.create("pay");
     let behind = api_host.create("behind");
     server.logs("Please approve").await?;
     let mail = mails(&server).remove(0);
     assert_eq!(mail["subject"], "[Waybill] Please approve pay for acme: 20 EUR in 2 rows");
+    assert_eq!(mail["to"][0], "finance@example.com");
+    // The tests' database does not sync, which is a problem for the operators alone.
+    server.logs("fsync is off").await?;
+    assert_eq!(api_host.count("outbox_claims WHERE channel = 'notify:finance'"), 1);
     assert!(mail["text"].as_str().unwrap().contains(&format!("/jobs/{job}")), "{mail}");
 
     api_host.database.pass("2 hours").await?;

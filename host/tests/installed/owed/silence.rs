@@ -122,3 +122,34 @@ async fn a_host_without_a_usable_database_writes_directly_and_a_mute_one_stops_i
     upkeep.logs("all jobs are held after a restore").await?;
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_full_database_disk_and_a_gap_in_the_journal_are_named_until_they_end() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.frequent_checks();
+    let (server, channel) = mail_server(&acme).await?;
+    let acme = ApiHost::of(acme, &channel).await?;
+    acme.delivered("before").await?;
+
+    // The journal's files are replaced by a device that is always full.
+    acme.ok("for file in data/journal-*/*.jsonl; do rm $file; cp -s /dev/full $file; done");
+    acme.delivered("unrecorded").await?;
+    acme.delivered("after").await?;
+
+    acme.ok(
+        r#"psql $DB -c "CREATE FUNCTION no_room() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END'" \
+        -c 'CREATE TRIGGER no_room BEFORE UPDATE ON findings EXECUTE FUNCTION no_room()'"#,
+    );
+    server.logs("disk is full. Enlarge the disk").await?;
+    acme.until("waybill doctor | cat", "PROBLEM database_disk").await?;
+    acme.run("waybill status").says(4, &["disk is full"]);
+    acme.ok("psql $DB -c 'DROP FUNCTION no_room CASCADE'");
+
+    server.logs("covers only backups taken after").await?;
+    acme.run("waybill status").says(4, &["has a gap"]);
+    acme.ok("waybill doctor snooze journal_gap --for 35d --reason 'backed up'");
+    server.logs("can use its database again").await?;
+    acme.run("waybill doctor").omits(&["PROBLEM journal_gap", "database_disk"]);
+    assert!(!server.log().contains("database disk"), "the outbox must not repeat the direct message");
+    Ok(())
+}

@@ -22,9 +22,6 @@ use crate::links::ConsoleAddress;
 use crate::settings::{SettingError, protected_url, secret, secret_source};
 use crate::webhooks::{accepted, post};
 
-/// The events that become messages.
-pub const EVENTS: [&str; 2] = ["incident.opened", "incident.closed"];
-
 const ANSWER_WITHIN_SECONDS: u64 = 15;
 /// With the waits between them, this many failures take more than a day.
 const MOST_FAILURES: i32 = 100;

@@ -87,6 +87,8 @@ fn of_findings(incident: &Incident, check: &str, console: &ConsoleAddress) -> (S
     let title = match check {
         "needs_attention" => "Deliveries wait until somebody fixes their destination".to_owned(),
         "bundles" => "A host has refused a bundle".to_owned(),
+        "journal_gap" => "A host's journal has a gap, so the database needs a new backup".to_owned(),
+        "disk" => "A host's disk is nearly full".to_owned(),
         "logins" => "The database refuses a host's login".to_owned(),
         "reload" => "A host has not reloaded its configuration".to_owned(),
         "oldest_queued" | "unserved" => "Jobs are due and do not start".to_owned(),

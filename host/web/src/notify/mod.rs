@@ -11,6 +11,6 @@ mod mail;
 mod message;
 mod settings;
 
-pub use channel::{Channel, EVENTS};
+pub use channel::Channel;
 pub use heartbeat::HeartbeatUrl;
-pub use settings::{ChannelKind, Notify};
+pub use settings::{ChannelKind, Notify, Topic};

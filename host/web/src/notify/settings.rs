@@ -30,9 +30,35 @@ pub struct Notify {
     /// Whether mail goes to an `smtp://` server without TLS, such as a relay on this machine. No login is possible then.
     #[serde(default)]
     pub unencrypted: bool,
+    /// Limits the channel to `approvals`, which are the requests to approve a file, or to `problems`, which are all other
+    /// messages. Without this key, it gets both.
+    pub only: Option<Topic>,
     /// Whether the channel gets new messages. Set it to false and reload the hosts before you remove the channel.
     #[serde(default = "yes")]
     pub enabled: bool,
+}
+
+impl Notify {
+    pub fn gets(&self, topic: Topic) -> bool {
+        self.enabled && self.only.is_none_or(|only| only == topic)
+    }
+
+    /// What the channel subscribes to, as the SQL function `message_type` names it.
+    pub fn message_types(&self) -> Vec<String> {
+        let all = [
+            (Topic::Problems, "incident.opened"),
+            (Topic::Problems, "incident.closed"),
+            (Topic::Approvals, "approval.requested"),
+        ];
+        all.into_iter().filter(|(topic, _)| self.gets(*topic)).map(|(_, name)| name.to_owned()).collect()
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Topic {
+    Approvals,
+    Problems,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,0 +1,49 @@
+//! The checks for writes that have failed: in the database, and in the hosts' journals.
+
+use time::{Duration, OffsetDateTime};
+use waybill_store::hosts::Host;
+use waybill_store::owed::findings::{self, RecordedFinding};
+use waybill_store::{Pool, StoreError};
+
+use super::diagnosis::{Diagnosis, problem};
+
+pub const DATABASE_DISK_ADVICE: &str = "Enlarge the disk, and delete none of PostgreSQL's files. Waiting jobs then continue by themselves, and this report ends a few minutes after the last refused write. To slow the database's growth, set [retention] and run `waybill purge` daily.";
+
+/// A journal covers no older backup, with or without a gap.
+const JOURNAL_KEPT_FOR: Duration = Duration::days(35);
+
+pub(super) fn diagnoses(hosts: &[Host], now: OffsetDateTime) -> Vec<Diagnosis> {
+    // The time makes each gap a finding of its own, which an earlier snooze does not cover.
+    let gaps = hosts.iter().filter_map(|host| host.report.journal_gap.as_ref()).filter_map(|gap| match gap.ended_at {
+        None => Some(format!("the journal in {} has a gap, and has recorded no delivery since", gap.place)),
+        Some(at) => (now - at.0 < JOURNAL_KEPT_FOR)
+            .then(|| format!("the journal in {} has a gap, and covers only backups taken after {at}", gap.place)),
+    });
+    vec![
+        database_disk(hosts),
+        problem(
+            "journal_gap",
+            gaps,
+            "The host could not write its journal. If you restored an earlier backup, you would have to ask the partners what they received. Make sure that the data directory is writable and has room, and keep the journal. Once this host has delivered another file, take a new backup of the database. Then run `waybill doctor snooze journal_gap --for 35d --reason 'backed up'`.",
+        ),
+    ]
+}
+
+fn database_disk(hosts: &[Host]) -> Diagnosis {
+    let is_full = hosts.iter().any(|host| host.running && host.report.database_full);
+    problem("database_disk", is_full.then(|| "the database's disk is full".to_owned()), DATABASE_DISK_ADVICE)
+}
+
+/// A full database may have no room to record this finding, so the status takes it from the hosts' reports.
+pub(crate) async fn full_disk(pool: &Pool, hosts: &[Host]) -> Result<Option<RecordedFinding>, StoreError> {
+    let diagnosis = database_disk(hosts);
+    if diagnosis.findings.is_empty() {
+        return Ok(None);
+    }
+    Ok(diagnosis.apart_from(&findings::acknowledgments(pool).await?).recorded().next())
+}
+
+/// Dispatchers cannot finish their claims while the database's disk is full, and reclaims are counted for an hour.
+pub(super) fn explains_reclaims(hosts: &[Host], now: OffsetDateTime) -> bool {
+    hosts.iter().filter_map(|host| host.report.database_full_at).any(|at| now - at.0 < Duration::minutes(70))
+}
