@@ -50,6 +50,14 @@ impl Dialect {
         }
     }
 
+    /// Quotes the name of a table or column.
+    pub fn quote(self, name: &str) -> String {
+        match self {
+            Self::Postgres => format!("\"{}\"", name.replace('"', "\"\"")),
+            Self::Mysql => format!("`{}`", name.replace('`', "``")),
+        }
+    }
+
     pub(crate) fn lexer(self) -> &'static dyn Lexer {
         match self {
             Self::Postgres => &PostgresLexer,

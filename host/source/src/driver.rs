@@ -9,7 +9,7 @@ use waybill_spool::Spool;
 
 use crate::query::BoundQuery;
 use crate::stream::StreamedRows;
-use crate::{Column, Origin, SourceError};
+use crate::{Column, Layout, Origin, SourceError};
 
 /// The time for connecting and logging in, unless the address gives another.
 pub(crate) const CONNECT_WITHIN: Duration = Duration::from_secs(15);
@@ -27,6 +27,9 @@ pub(crate) trait Snapshot: Send + Sync {
 
     /// Finds what it can of the query's faults without reading its rows.
     fn describe<'a>(&'a self, query: &'a str, bound: BoundQuery) -> BoxFuture<'a, Result<Description, SourceError>>;
+
+    /// Looks the query's columns up in the catalog.
+    fn layout<'a>(&'a self, query: &'a str, bound: BoundQuery) -> BoxFuture<'a, Result<Layout, SourceError>>;
 }
 
 pub(crate) struct Description {

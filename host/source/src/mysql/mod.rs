@@ -15,6 +15,7 @@ mod address;
 mod failure;
 #[cfg(test)]
 mod fuzz;
+mod layout;
 mod lexer;
 mod login;
 mod origin;
@@ -31,10 +32,10 @@ pub(crate) use lexer::MysqlLexer;
 use session::Session;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use crate::SourceError;
 use crate::driver::{Description, Driver, Settings, Snapshot};
 use crate::query::BoundQuery;
 use crate::stream::StreamedRows;
+use crate::{Layout, SourceError};
 
 pub(crate) struct Mysql;
 
@@ -90,6 +91,13 @@ impl Snapshot for SharedSession {
             let (mut session, _state) = self.take(query).await?;
             let columns = rows::describe(query, &mut session, &bound).await?;
             Ok(Description { columns, conventions: session.conventions(), origin: session.origin.clone() })
+        })
+    }
+
+    fn layout<'a>(&'a self, query: &'a str, bound: BoundQuery) -> BoxFuture<'a, Result<Layout, SourceError>> {
+        Box::pin(async move {
+            let (mut session, _state) = self.take(query).await?;
+            layout::read(&mut session.connection, &bound.sql).await.map_err(|error| failure::unprepared(query, &error))
         })
     }
 }

@@ -21,6 +21,10 @@ pub(super) struct Statement {
 #[expect(clippy::struct_excessive_bools, reason = "the flags of the protocol")]
 pub(super) struct ColumnDefinition {
     pub name: String,
+    /// Its database and table, unless it is computed.
+    pub table: Option<(String, String)>,
+    /// Its name in that table.
+    pub stored_name: String,
     /// The protocol's number for its type.
     pub code: u8,
     pub width: u32,
@@ -130,12 +134,9 @@ impl ColumnDefinition {
         const UNSIGNED: u16 = 1 << 5;
         const ZEROFILL: u16 = 1 << 6;
         let mut fields = Fields(payload);
-        // The name comes after the catalog, the database and two names of the table, and before its original name.
-        for _ in 0..4 {
-            fields.counted()?;
-        }
-        let name = String::from_utf8_lossy(fields.counted()?).into_owned();
-        fields.counted()?;
+        let mut text = || fields.counted().map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+        let (_catalog, database, _alias, table) = (text()?, text()?, text()?, text()?);
+        let (name, stored_name) = (text()?, text()?);
         let is_json = has_extended_types && fields.counted()?.ends_with(b"\x01\x04json");
         let mut fields = Fields(fields.counted()?);
         let (character_set, width, code, flags) = (fields.u16()?, fields.u32()?, fields.u8()?, fields.u16()?);
@@ -143,6 +144,8 @@ impl ColumnDefinition {
         let is_padded = flags & ZEROFILL != 0 && matches!(code, 1..=3 | 8 | 9) && width > 1;
         Ok(Self {
             name,
+            table: (!table.is_empty()).then_some((database, table)),
+            stored_name,
             code,
             width,
             is_padded,

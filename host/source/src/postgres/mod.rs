@@ -1,6 +1,7 @@
 //! The driver for PostgreSQL.
 
 mod failure;
+mod layout;
 mod lexer;
 mod origin;
 mod pool;
@@ -14,10 +15,10 @@ use futures::future::BoxFuture;
 pub(crate) use lexer::PostgresLexer;
 use snapshot::Transactions;
 
-use crate::SourceError;
 use crate::driver::{Description, Driver, Settings, Snapshot};
 use crate::query::BoundQuery;
 use crate::stream::StreamedRows;
+use crate::{Layout, SourceError};
 
 #[derive(Clone, Default)]
 pub(crate) struct Postgres(pool::Pool);
@@ -38,6 +39,15 @@ impl Snapshot for Transactions {
             let transaction = self.for_query(query).await?;
             let (columns, origin) = rows::describe(query, &transaction, &bound).await?;
             Ok(Description { columns, origin, conventions: transaction.conventions.clone() })
+        })
+    }
+
+    fn layout<'a>(&'a self, query: &'a str, bound: BoundQuery) -> BoxFuture<'a, Result<Layout, SourceError>> {
+        Box::pin(async move {
+            let transaction = self.for_query(query).await?;
+            layout::read(transaction.client(), &bound)
+                .await
+                .map_err(|error| failure::unprepared(query, &bound.sql, &error))
         })
     }
 }

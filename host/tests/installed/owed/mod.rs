@@ -1,7 +1,7 @@
 //! What is owed stays open until it is delivered or dismissed, and people are told.
 
 mod expected;
-mod messages;
+pub(crate) mod messages;
 mod problems;
 mod silence;
 

@@ -58,16 +58,17 @@ async fn at_a_terminal_each_wrong_answer_is_asked_again_and_only_a_yes_is_promis
     let (address, key) = (format!("sftp://{}@127.0.0.1:{}", server.user(), server.port()), server.client_key());
     let (missing, key) = (format!("{address}/missing"), key.display().to_string());
     let query = "SELECT :city AS city, 7 AS id WHERE :period_start::timestamptz < :period_end::timestamptz";
-    let answers: [&[&str]; 10] = [
+    let answers: [&[&str]; 11] = [
         &["ftp://host", &missing, "no", &missing, "yes"],
         &["nowhere", "stranger", "login", &key, "address", &address],
         &["excel", "csv"],
         &["$UNSET", "database", "$DB"],
         &["SELECT nmae", query, "yes", "some", "all"],
-        &["ab", "yes", "settings", "delimiter=;", ""],
-        &["{day}.csv", "feed-{date}.csv"],
-        &["0 25 * * *", "0 6,18 * * *", "Köln", "Berlin", "Europe/Berlin", "name", "feed.csv", "yes", "their mail"],
-        &["perhaps", "Y", "", "no", "", "2 days", "mail \"7\"", "{final}.done"],
+        &["", "stranger", "none"],
+        &["0 25 * * *", "0 6,18 * * *", "Köln", "Berlin", "Europe/Berlin"],
+        &["settings", "delimiter=ab", "", "settings", "delimiter=;", "formulas=escape", ""],
+        &["name", "{day}.csv", "feed-{date}.csv", "name", "feed.csv", "yes", "their mail"],
+        &["agreement", "perhaps", "Y", "", "no", "", "2 days", "mail \"7\"", "trigger", "{final}.done"],
         &["settings", "header=no", "", ""],
     ];
     typed(&installation, "waybill partner add acme", &answers.concat()).says(
@@ -82,6 +83,8 @@ async fn at_a_terminal_each_wrong_answer_is_asked_again_and_only_a_yes_is_promis
             "Its columns are city, id.",
             "answer all, new or changes",
             "all that the query returns",
+            "this is a private key",
+            "encrypted no",
             "would both be called feed-",
             "answer yes or no",
             "feed.csv: 1 row",
@@ -102,10 +105,10 @@ async fn at_a_terminal_each_wrong_answer_is_asked_again_and_only_a_yes_is_promis
     assert_eq!(std::fs::read_dir(installation.path("partners"))?.count(), 1, "a hidden bundle is left");
     assert!(installation.read("partners/acme/destinations.toml")?.contains("# keep_files"));
 
-    // The answers above ended before the questions about keeping. These go on, and accept what is proposed.
+    // Finished files bring questions about keeping.
     let finished = "waybill partner add edi --to . --format file --file-name {key}.edi --no-check --done-file {final}.ok --agreement mail \
                     --publishes-whole yes --one-name-space yes --may-remove-temporaries yes --collects no --keeps 7d";
-    typed(&installation, finished, &["", "5m", "30d", ""]).says(0, &["write a time", "each file for 30d"]);
+    typed(&installation, finished, &["none", "", "5m", "30d", ""]).says(0, &["write a time", "each file for 30d"]);
     installation
         .run("cat partners/edi/destinations.toml")
         .says(0, &["\nkeep_files = \"30d\"", "\nsame_content = \"wait\""]);
@@ -114,10 +117,44 @@ async fn at_a_terminal_each_wrong_answer_is_asked_again_and_only_a_yes_is_promis
         "edi --to . --format file",
         "keyed --to . --format xml --from $DB --all-rows --sql \"SELECT 1 AS id\"",
     );
-    typed(&installation, &keyed.replace(" --no-check", ""), &["changes", "number", "id", "", "", ""])
+    typed(&installation, &keyed.replace(" --no-check", ""), &["changes", "number", "id", "none", "", ""])
         .says(0, &["\"number\", which it does not return", "new and changed rows, by id"]);
     let help = installation.ok("waybill partner add -h").stdout;
     assert!(help.lines().count() <= 36 && help.contains("--new-key"), "{help}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_watermark_is_proposed_only_where_it_loses_no_row() -> anyhow::Result<()> {
+    const READS_ALL: &str = "Each run reads all rows";
+    let database = Database::fresh().await?;
+    let installation = Installation::on(&database)?;
+    installation.ok(r#"psql $DB -c 'CREATE TABLE orders (id int PRIMARY KEY, paid_at timestamptz, created_at timestamptz);
+        CREATE TABLE "Odd: one" ("a""b" int, "order" int, tags text[], "createdAt" timestamp, PRIMARY KEY ("order", "a""b"))'"#);
+    let add = "waybill partner add acme --to . --from-env DB --all-rows --format csv --schedule 02:00 --time-zone UTC";
+    let period =
+        "SELECT id FROM orders WHERE paid_at >= :period_start::timestamptz AND paid_at < :period_end::timestamptz";
+    let cases: [(&str, &[&str]); 6] = [
+        ("--table 'public.Odd: one'", &["by order, a\"b", "\"tags\"::text", "AT TIME ZONE 'UTC'"]),
+        ("--table orders --send changes", &[READS_ALL]),
+        (
+            "--send once --sql 'SELECT id AS n, created_at AS t FROM orders;'",
+            &["once, by n", "WHERE \"created_at\" >="],
+        ),
+        ("--send once --sql 'SELECT id, paid_at AS created_at FROM orders'", &[READS_ALL]),
+        (&format!("--row-key id --sql '{period}'"), &["Warning", "paid_at >= (:delivered_until", period]),
+        (&format!("--row-key id --sql '{period} GROUP BY id'"), &["Warning", "leave the period out"]),
+    ];
+    for (options, says) in cases {
+        installation
+            .run(&format!("{add} {options}; cat partners/acme/destinations.toml; rm -r partners"))
+            .says(0, says);
+    }
+    let paid = "SELECT * FROM orders WHERE paid_at IS NOT NULL";
+    typed(&installation, add, &[paid, "new", "", "none", "query", period, "yes", "new", "", "yes", ""])
+        .says(0, &["[id]", READS_ALL, "Use this query?"])
+        .omits(&["no preview"]);
+    installation.run("cat partners/acme/destinations.toml").says(0, &[":delivered_until"]).omits(&[":period_start"]);
     Ok(())
 }
 
@@ -154,6 +191,10 @@ async fn a_wrong_answer_is_named_and_leaves_no_bundle() -> anyhow::Result<()> {
         ("--to out --key-env KEY ROWS", 2, "is for an SFTP server"),
         ("--to out --option recipients=x ROWS", 2, "there is no key"),
         ("--to out --option line_ending=windows ROWS", 2, "line_ending"),
+        ("--to out --encrypt-to latin.sql ROWS", 2, "gpg --armor"),
+        ("--to out --from-env DB --table nowhere", 4, "nowhere"),
+        ("--to out --from-env DB --table pg_tables", 2, "--row-key"),
+        ("--to out --from-env DB --table export_jobs", 2, "--all-rows"),
         ("ROWS", 2, "--to"),
         ("--to out --file-name feed.csv ROWS", 2, "--names-reused"),
         ("--to out --file-name '{date}.csv' --schedule @hourly ROWS", 2, "would both be called"),
@@ -213,7 +254,7 @@ async fn each_example_names_what_it_needs_and_delivers_with_the_senders_own_deta
     let sender = r#"--option 'sender=B "&" {{ B }}' --option sender_id=9876543210 --option bank=FIRST --option routing=011401533"#;
     add("us", "nacha", &format!("{sender} --sql \"SELECT {columns}\"")).says(4, &["lacks account"]);
     add("us", "nacha", &format!("{sender} --option 'returns=*.ret' --sql \"SELECT {columns}, '42' AS account\""))
-        .says(0, &["each row once, by id"]);
+        .says(0, &["require PAYROLL", "Dates are in UTC", "each row once, by id"]);
     let manifest = installation.read("partners/us/partner.toml")?;
     assert!(manifest.contains("name = \"*.ret\"\nbuiltin = \"nacha\""), "{manifest}");
     assert!(manifest.contains("company_id = \"9876543210\""), "{manifest}");

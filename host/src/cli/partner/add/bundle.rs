@@ -17,12 +17,15 @@ use waybill_source::Dialect;
 use super::access::Entries;
 use super::contract::Answers;
 use super::endpoint::KEY_FILE;
-use super::file::{FileOptions, filled};
+use super::file::FileOptions;
 use super::keeping::KeepingOptions;
 use super::query::{ADDRESS_FILE, Query};
 use super::schedule::ScheduleOptions;
 use super::tenant::ChosenTenant;
 use crate::cli::arguments::UsageError;
+
+/// The bundle's copy of the partner's public key.
+const PUBLIC_KEY_FILE: &str = "recipients.asc";
 
 /// What a destination without a schedule gets in its place.
 const EXPECTED: &str = "\n# If another program creates the jobs, say by when one is due, so that a missing file is noticed:\n\
@@ -86,6 +89,19 @@ impl Draft {
         if extent < Extent::Names { "{key}.dat".to_owned() } else { self.file_name() }
     }
 
+    /// Says what the partner will get, with a line for each fact.
+    pub fn summary(&self) -> String {
+        let encrypted = if self.file.encrypts() { "yes, with OpenPGP" } else { "no" };
+        let mut text = format!("  files     {}\n  encrypted {encrypted}\n", self.file_name());
+        if let Some(query) = &self.query {
+            text += &format!("  rows      {}\n", query.which_rows());
+            if query.begins_with_history() {
+                text += "  history   the first file has all existing rows, however old, unless you run `waybill row skip` before it\n";
+            }
+        }
+        text
+    }
+
     pub fn stage(&self, partners: &Path, extent: Extent) -> anyhow::Result<Staged> {
         let hidden =
             tempfile::Builder::new().prefix(".new-").tempdir_in(partners).with_context(|| cannot_write(partners))?;
@@ -107,6 +123,9 @@ impl Draft {
             for (name, text) in example.files(&self.name, &self.file.options)? {
                 write_file(&bundle.join(name), &text, SHARED)?;
             }
+        }
+        if let Some(key) = &self.file.public_key {
+            write_file(&bundle.join(PUBLIC_KEY_FILE), key, SHARED)?;
         }
         let address = self.query.as_ref().and_then(|query| query.secret_address.as_ref());
         let mut ignored = String::new();
@@ -131,10 +150,6 @@ impl Draft {
         options.insert("name".to_owned(), name.as_str().into());
         let done_file = self.contract.done_file.clone().filter(|_| has_names);
         options.extend(done_file.map(|name| ("done_file".to_owned(), name.into())));
-        let mut pattern = filled(&name, |placeholder| if placeholder == "key" { "{key}" } else { "*" }.to_owned());
-        while pattern.contains("**") {
-            pattern = pattern.replace("**", "*");
-        }
         let mut contract = if has_names { self.contract.toml() } else { "[contract]".to_owned() };
         if self.currency().is_some() {
             let skip = "[contract]\n# A file without payments is not valid.\nempty = \"skip\"";
@@ -144,7 +159,7 @@ impl Draft {
             None => (
                 "# It serves directories and buckets too.\nbuiltin = \"sftp\"",
                 format!(
-                    "# A file has this name while it is uploaded. The partner must ignore it.\ntemporary = {}\n",
+                    "[names]\n# A file has this name while it is uploaded. The partner must ignore it.\ntemporary = {}\n\n",
                     Value::from(self.file.temporary_name.as_str())
                 ),
                 contract,
@@ -159,12 +174,24 @@ impl Draft {
             include_str!("partner.toml.in"),
             partner = self.name,
             format = self.file.format(),
-            pattern = Value::from(pattern),
             destination = destination,
             temporary = temporary,
             contract = contract,
             options = options
-        ) + &self.file.example().map(|example| example.manifest_tables(&self.file.options)).unwrap_or_default()
+        ) + &self.further_tables()
+    }
+
+    /// The manifest's `[files]`, and the tables of an example.
+    fn further_tables(&self) -> String {
+        const FILES: &str = "\n[files]\n";
+        let tables = self.file.example().map(|example| example.manifest_tables(&self.file.options)).unwrap_or_default();
+        if self.file.public_key.is_none() {
+            return tables;
+        }
+        let (before, after) = tables.split_once(FILES).unwrap_or((tables.as_str(), ""));
+        format!(
+            "{before}{FILES}# Each file is encrypted to these public keys.\nrecipients = \"{PUBLIC_KEY_FILE}\"\n{after}"
+        )
     }
 
     fn destinations(&self, extent: Extent) -> String {
@@ -200,11 +227,12 @@ impl Draft {
         } else {
             "# Only what the query returns is sent. No job can bring a finished file.\nfiles = false\n"
         };
-        let balance = if withholds {
-            "# Each day, a host looks this far back for rows that no run has taken.\nbalance = \"90d\"\n"
-        } else {
-            ""
-        };
+        let balance = self.query.as_ref().filter(|_| withholds).map(|query| {
+            // Nobody has vouched for a proposed column, and an import can fill it with times from years ago.
+            let days = if query.has_proposed_watermark { 3650 } else { 90 };
+            format!("# Each day, a host looks this far back for rows that no run has taken.\nbalance = \"{days}d\"\n")
+        });
+        let balance = balance.unwrap_or_default();
         let keeping = self.keeping.rules(!self.file.has_query());
         let schedule = self.schedule.entries().filter(|_| extent == Extent::Whole);
         let schedule = schedule.map(|entries| format!("\n[[destination.schedule]]\n{}\n", lines(&entries)));

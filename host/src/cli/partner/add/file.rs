@@ -1,11 +1,14 @@
 //! A new partner's file: its format, the builder's settings, and its name.
 
+use std::path::PathBuf;
+
 use anyhow::bail;
 use waybill_rules::placeholders::Placeholder;
 
 use super::contract::Answers;
 use super::example::{EXAMPLES, Example};
-use super::prompt::{Prompt, any_text, yes_or_no};
+use super::prompt::{Prompt, any_text, existing_file, yes_or_no};
+use super::query::read_text;
 use crate::cli::arguments::{UsageError, pair};
 
 /// The built-in builders, each with the ending of its files.
@@ -36,8 +39,14 @@ pub(super) struct FileOptions {
     /// Also take finished files, although there is a query.
     ///
     /// Whoever may create a job can then have a file of their choice delivered, and signed if the destination signs.
-    #[arg(long, conflicts_with = "row_key")]
+    #[arg(long, conflicts_with_all = ["row_key", "send"])]
     finished_files: bool,
+    /// Encrypt each file with the partner's OpenPGP public key from this file.
+    #[arg(long, value_name = "FILE")]
+    encrypt_to: Option<PathBuf>,
+    /// The text of that file, once it was read.
+    #[arg(skip)]
+    pub public_key: Option<String>,
     /// The file's name, with {key}, {date}, {time} or {serial} in it.
     ///
     /// {key} is the delivery key. {date:%d%m%y} has its own format, and {serial:6} has six digits. {date-1} is
@@ -67,7 +76,7 @@ impl FileOptions {
     pub fn settings(&self) -> impl Iterator<Item = (&str, &str)> {
         let given = self.options.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let given = given.filter(|(name, _)| self.example().is_none_or(|example| !example.takes(name)));
-        self.example().into_iter().flat_map(|example| example.options.iter().copied()).chain(given)
+        self.example().into_iter().flat_map(Example::settings).chain(given)
     }
 
     pub fn has_query(&self) -> bool {
@@ -96,11 +105,47 @@ impl FileOptions {
             Some("zip") => ".zip",
             _ => "",
         };
-        let pgp = if self.option("recipients").is_some() { ".pgp" } else { "" };
+        let pgp = if self.encrypts() { ".pgp" } else { "" };
         self.file_name.clone().unwrap_or_else(|| match self.example() {
             Some(example) => format!("{}{packed}{pgp}", example.file_name),
             None => format!("{partner}-{{date}}-{{key}}.{}{packed}{pgp}", self.ending()),
         })
+    }
+
+    pub fn encrypts(&self) -> bool {
+        self.public_key.is_some() || self.option("recipients").is_some()
+    }
+
+    /// The question has no default, so that nobody sends clear text by pressing Enter.
+    pub fn ask_for_public_key(&mut self, prompt: Prompt) -> anyhow::Result<()> {
+        if self.encrypt_to.is_some() && self.option("recipients").is_some() {
+            bail!(UsageError("give the key either with --encrypt-to or with --option recipients".to_owned()));
+        }
+        if self.encrypt_to.is_none() && !self.encrypts() && prompt.is_interactive() {
+            let question = "Which file has the partner's OpenPGP public key? (`none` does not encrypt)";
+            let parse = |text: &str| if text == "none" { Ok(None) } else { existing_file(text).map(Some) };
+            self.encrypt_to = prompt.require(question, "", parse)?;
+        }
+        if let Some(file) = &self.encrypt_to {
+            let path = file.display();
+            let unreadable = |error: anyhow::Error| {
+                UsageError(match error.downcast_ref::<std::io::Error>() {
+                    Some(why) => format!("the public key {path} cannot be read: {why}"),
+                    None => format!("{path} is not a public key as `gpg --armor --export` writes it"),
+                })
+            };
+            let key = read_text(file).map_err(unreadable)?;
+            if key.contains("PRIVATE KEY") {
+                bail!(UsageError(format!("{path}: this is a private key; give the partner's public key")));
+            }
+            self.public_key = Some(key);
+        }
+        Ok(())
+    }
+
+    pub fn forget_public_key(&mut self) {
+        (self.encrypt_to, self.public_key) = (None, None);
+        self.options.retain(|(name, _)| name != "recipients");
     }
 
     pub fn ask_for_format(&mut self, prompt: Prompt) -> anyhow::Result<()> {
@@ -118,23 +163,14 @@ impl FileOptions {
         Ok(())
     }
 
-    /// Asks for the settings that most partners of this format prescribe.
+    /// Asks for the settings that have no default.
     pub fn ask_for_main_setting(&mut self, prompt: Prompt) -> anyhow::Result<()> {
         if let Some(example) = self.example() {
             return example.ask(&mut self.options, prompt);
         }
-        let (name, question) = match self.format() {
-            "csv" => ("delimiter", "Which character separates the fields? (such as ; or `tab`) [,]"),
-            "fixed-width" => ("columns", "How wide is each column? (such as id=8 right zero, name=30)"),
-            _ => return Ok(()),
-        };
-        if self.option(name).is_none() {
-            self.options.extend(prompt.ask(question, any_text)?.map(|value| (name.to_owned(), value)));
-        }
-        let question = "Do people open the file in a spreadsheet? A text such as =1+1 then gets an apostrophe, so that it is not run. [no]";
-        if self.format() == "csv" && self.option("formulas").is_none() && prompt.ask(question, yes_or_no)? == Some(true)
-        {
-            self.options.push(("formulas".to_owned(), "escape".to_owned()));
+        if self.format() == "fixed-width" && self.option("columns").is_none() {
+            let question = "How wide is each column? (such as id=8 right zero, name=30)";
+            self.options.extend(prompt.ask(question, any_text)?.map(|value| ("columns".to_owned(), value)));
         }
         Ok(())
     }
@@ -144,8 +180,7 @@ impl FileOptions {
             let given: Vec<_> = self.options.iter().map(|(name, value)| format!("{name}={value}")).collect();
             prompt.reply(&format!("So far: {}", given.join(", ")));
         }
-        let question =
-            "Which setting? (such as header=no or encoding=windows-1252; NAME= removes one; Enter when done)";
+        let question = "Which setting? (such as delimiter=; or header=no, or formulas=escape for spreadsheets; NAME= removes one; Enter when done)";
         while let Some((name, value)) = prompt.ask(question, pair)? {
             self.options.retain(|(its, _)| its != name.trim());
             self.options.extend((!value.is_empty()).then(|| (name.trim().to_owned(), value.trim().to_owned())));
@@ -153,13 +188,17 @@ impl FileOptions {
         self.example().map_or(Ok(()), |example| example.ask(&mut self.options, prompt))
     }
 
-    /// Asks for the name, and for the terms of the contract that a name without a key needs.
-    pub fn ask_for_name(&mut self, partner: &str, contract: &mut Answers, prompt: Prompt) -> anyhow::Result<()> {
+    pub fn ask_for_name(&mut self, partner: &str, prompt: Prompt) -> anyhow::Result<()> {
         if self.file_name.is_none() {
             prompt
                 .say("A file's name can have {key} (the delivery key), {date}, {date:%d%m%y}, {time} and {serial:6}.");
             self.file_name = prompt.ask(&format!("What is each file called? [{}]", self.name(partner)), file_name)?;
         }
+        Ok(())
+    }
+
+    /// Asks for the terms of the contract that a name without a key needs.
+    pub fn ask_about_reuse(&self, partner: &str, contract: &mut Answers, prompt: Prompt) -> anyhow::Result<()> {
         let name = self.name(partner);
         if contract.names_reused || name.contains("{key}") || waybill_rules::counting::is_numbered(&name) {
             return Ok(());

@@ -19,7 +19,8 @@ use super::endpoint::{EndpointOptions, in_terms_of_options};
 use super::prompt::{InputEnded, Prompt, any_text};
 use super::query::QueryOptions;
 use super::steps::{Choice, Step};
-use super::{schedule, test_case};
+use super::{rows, schedule, test_case};
+use crate::cli::arguments::UsageError;
 use crate::cli::output::Output;
 use crate::cli::plugin::compiled_directory;
 
@@ -38,7 +39,8 @@ pub(super) struct Progress {
     open: BTreeSet<Step>,
     /// The steps whose checks the person has put off.
     postponed: BTreeSet<Step>,
-    wants_other_settings: bool,
+    /// The steps that the person wants to change. Only then are questions with a safe default asked.
+    to_change: BTreeSet<Step>,
     columns: Option<Vec<Column>>,
     /// `None` unless the server was checked.
     pub findings: Option<Vec<Finding>>,
@@ -49,7 +51,7 @@ impl Default for Progress {
         Self {
             open: Step::ALL.into(),
             postponed: BTreeSet::new(),
-            wants_other_settings: false,
+            to_change: BTreeSet::new(),
             columns: None,
             findings: None,
         }
@@ -75,6 +77,7 @@ impl Interview<'_> {
 
     async fn take(&mut self, step: Step) -> anyhow::Result<Option<Staged>> {
         let (prompt, draft) = (self.prompt, &mut self.draft);
+        let on_request = Prompt::new(!self.progress.to_change.remove(&step));
         match step {
             Step::Address => self.endpoint.ask_for_address(prompt, self.may_connect).await?,
             Step::Login => self.login().await?,
@@ -82,16 +85,18 @@ impl Interview<'_> {
             Step::Database | Step::Query if !draft.file.has_query() => draft.query = None,
             Step::Database => self.database().await?,
             Step::Query => self.sql().await?,
-            Step::Settings => self.settings().await?,
+            Step::Encryption => self.encryption()?,
+            Step::Settings => self.settings(on_request.is_interactive()).await?,
             Step::Name => {
-                draft.file.ask_for_name(&draft.name, &mut draft.contract, prompt)?;
+                draft.file.ask_for_name(&draft.name, on_request)?;
+                draft.file.ask_about_reuse(&draft.name, &mut draft.contract, prompt)?;
                 self.check_names()?;
             }
             Step::Schedule => self.schedule()?,
             Step::Agreement | Step::DoneFile if draft.api.is_some() => {}
-            Step::Agreement => draft.contract.complete(prompt)?,
+            Step::Agreement => draft.contract.complete(on_request)?,
             Step::DoneFile => {
-                draft.contract.ask_for_done_file(prompt)?;
+                draft.contract.ask_for_done_file(on_request)?;
                 self.check_names()?;
             }
             Step::ServerCheck => self.check_server().await?,
@@ -141,7 +146,7 @@ impl Interview<'_> {
             Step::Format => draft.file.forget_format(),
             Step::Database => self.query.forget_database(),
             Step::Query => self.query.forget_sql(),
-            Step::Settings => progress.wants_other_settings = true,
+            Step::Encryption => draft.file.forget_public_key(),
             Step::Name => {
                 draft.file.forget_name();
                 (draft.contract.names_reused, draft.contract.overwrites_last) = (false, None);
@@ -149,8 +154,9 @@ impl Interview<'_> {
             Step::Schedule => draft.schedule.forget(),
             Step::Agreement => draft.contract.forget(),
             Step::DoneFile => draft.contract.done_file = None,
-            Step::ServerCheck | Step::Finish => {}
+            Step::Settings | Step::ServerCheck | Step::Finish => {}
         }
+        progress.to_change.insert(step);
         progress.open.extend(step.dependents().iter().chain([&step]));
         progress.postponed.remove(&step);
         if matches!(step, Step::Address | Step::Login) {
@@ -210,12 +216,18 @@ impl Interview<'_> {
     }
 
     async fn sql(&mut self) -> anyhow::Result<()> {
+        let may_query = self.may_query();
         let Some(query) = &mut self.draft.query else { return Ok(()) };
         if !self.query.ask_for_sql(query, self.draft.file.example(), self.prompt)? {
             self.forget(Step::Database);
             return Ok(());
         }
-        if self.prompt.is_interactive() {
+        // A query that comes with its key is taken as it is, and so is one from a script that does not give --send.
+        let needs_key = query.keyed.is_none() && (self.prompt.is_interactive() || self.query.send.is_some());
+        if may_query && (needs_key || self.query.table.is_some()) {
+            query.read_layout(self.query.table.as_deref(), self.prompt).await?;
+        }
+        if self.prompt.is_interactive() || query.layout.is_some() {
             self.describe_query().await?;
         }
         if let Some(columns) = &self.progress.columns {
@@ -223,11 +235,65 @@ impl Interview<'_> {
             self.prompt.reply(&format!("Its columns are {}.", names.join(", ")));
         }
         self.check_columns()?;
-        let takes_files = self.draft.file.takes_finished_files();
+        self.choose_rows()?;
+        self.add_watermark().await?;
+        if let Some(query) = self.draft.query.as_ref().filter(|query| query.layout.is_some()) {
+            self.output.say(&query.explanation())?;
+        }
+        Ok(())
+    }
+
+    fn choose_rows(&mut self) -> anyhow::Result<()> {
+        let (prompt, columns) = (self.prompt, self.progress.columns.as_deref());
         let Some(query) = &mut self.draft.query else { return Ok(()) };
-        self.query.confirm_all_rows(query, self.prompt)?;
-        // The rows of a finished file cannot be withheld.
-        if takes_files { Ok(()) } else { query.ask_which_rows(self.progress.columns.as_deref(), self.prompt) }
+        // A table shows all its columns, so it also shows whether it is divided among tenants.
+        let is_undivided = self.query.table.is_some()
+            && columns.is_some_and(|all| all.iter().all(|column| !column.name.to_lowercase().contains("tenant")));
+        if !(is_undivided && self.draft.tenant.is_implicit()) {
+            self.query.confirm_all_rows(query, prompt)?;
+        }
+        // No row can be left out of a finished file.
+        if query.keyed.is_none() && !self.draft.file.takes_finished_files() {
+            let send = match self.query.send.clone() {
+                Some(send) => send,
+                None if prompt.is_interactive() => rows::ask_which_rows(prompt)?,
+                None => if self.query.table.is_some() { "once" } else { "all" }.to_owned(),
+            };
+            if send != "all" {
+                query.choose_key(send, columns, prompt)?;
+            }
+        }
+        query.warn_of_periods(prompt, self.output)
+    }
+
+    /// Keeps the query as it is if its database refuses the watermark, as MySQL does while its time zone is unclear.
+    async fn add_watermark(&mut self) -> anyhow::Result<()> {
+        let Some(query) = &mut self.draft.query else { return Ok(()) };
+        let Some(proposed) = query.with_watermark() else { return Ok(()) };
+        let plain = std::mem::replace(&mut query.sql, proposed);
+        query.has_proposed_watermark = true;
+        if let Err(error) = self.describe_query().await
+            && let Some(query) = &mut self.draft.query
+        {
+            (query.sql, query.has_proposed_watermark) = (plain, false);
+            self.prompt.reply("The query gets no watermark:");
+            self.prompt.reply_with_error(&error);
+            self.describe_query().await?;
+        }
+        Ok(())
+    }
+
+    fn encryption(&mut self) -> anyhow::Result<()> {
+        self.draft.file.ask_for_public_key(self.prompt)?;
+        if self.draft.file.public_key.is_some() {
+            let staged = self.draft.stage(self.partners(), Extent::Content)?;
+            let envelope = staged.destination.envelope().map_err(|error| UsageError(error.to_string()))?;
+            for recipient in &envelope.recipients {
+                let key = &recipient.fingerprint;
+                self.output.say(&format!("The public key has the fingerprint {key}. Compare it with the partner."))?;
+            }
+        }
+        Ok(())
     }
 
     fn check_columns(&self) -> Result<(), OperationError> {
@@ -245,8 +311,8 @@ impl Interview<'_> {
         Ok(())
     }
 
-    async fn settings(&mut self) -> anyhow::Result<()> {
-        if std::mem::take(&mut self.progress.wants_other_settings) {
+    async fn settings(&mut self, wants_others: bool) -> anyhow::Result<()> {
+        if wants_others {
             self.draft.file.change_settings(self.prompt)?;
         } else {
             self.draft.file.ask_for_main_setting(self.prompt)?;
@@ -315,6 +381,7 @@ impl Interview<'_> {
             let mut choices = self.choices(Step::Finish);
             choices.retain(|choice| *choice != Choice::Retry);
             self.show_file().await?;
+            self.prompt.say(&self.draft.summary());
             let question =
                 format!("Press Enter to add the partner, or say what to change: ({})", Choice::menu(&choices));
             if let Some(Choice::Change(step)) = self.prompt.ask(&question, |text| Choice::parse(&choices, text))? {
@@ -322,7 +389,9 @@ impl Interview<'_> {
                 return Ok(None);
             }
             let (gets_finished_files, has_payments) = (!self.draft.file.has_query(), self.draft.currency().is_some());
-            self.draft.keeping.ask(gets_finished_files, has_payments, self.prompt)?;
+            if gets_finished_files || has_payments {
+                self.draft.keeping.ask(gets_finished_files, has_payments, self.prompt)?;
+            }
         } else {
             self.describe_query().await?;
             self.check_columns()?;
@@ -341,7 +410,6 @@ impl Interview<'_> {
     /// Builds the real file, as `partner preview` does. A failure is shown too, and the person decides what follows.
     async fn show_file(&self) -> anyhow::Result<()> {
         if self.draft.query.is_none() || self.progress.columns.is_none() {
-            self.prompt.say(&format!("The files will be called {}.", self.draft.file_name()));
             return Ok(());
         }
         let mut request = TrialRequest::default();
@@ -357,7 +425,7 @@ impl Interview<'_> {
             partners::preview(&served, trial, PreviewOptions { lines: 5, with_content: false }).await
         };
         match preview.await {
-            Ok(preview) => self.prompt.say(&format!("{}\n", preview.in_words())),
+            Ok(preview) => self.prompt.say(&preview.in_words()),
             Err(error) => {
                 self.prompt.say("There is no preview of the file:");
                 self.prompt.reply_with_error(&error.into());

@@ -17,7 +17,9 @@ mod https;
 mod interview;
 mod keeping;
 mod prompt;
+mod proposal;
 mod query;
+mod rows;
 mod schedule;
 mod steps;
 mod tenant;
@@ -43,7 +45,7 @@ Examples:
   waybill partner add acme          (asks for the rest)
   waybill partner add bank --example sepa
   waybill partner add acme --to sftp://alder@sftp.acme.example/inbox --key-file acme.key --host-key SHA256:… \\
-      --from-env CRM_URL --sql-file orders.sql --schedule 06:00 --time-zone Europe/Berlin --no-input
+      --from-env CRM_URL --table orders --encrypt-to acme.asc --schedule 06:00 --time-zone Europe/Berlin --no-input
   waybill partner add acme --bundle acme --environment production    (a further destination with the same query)
 
 In a terminal, it asks for what the options leave open, checks each answer at once, and shows the first lines of the \
@@ -57,7 +59,7 @@ is written.";
 /// Leaves only the options that most partners need in the short help, under one heading.
 pub(super) fn shorten_help(argument: clap::Arg) -> clap::Arg {
     const USUAL: [&str; 11] =
-        ["name", "to", "key_file", "new_key", "from", "sql", "row_key", "example", "format", "file_name", "schedule"];
+        ["name", "to", "key_file", "new_key", "from", "table", "sql", "encrypt_to", "example", "format", "schedule"];
     if USUAL.contains(&argument.get_id().as_str()) {
         argument.help_heading(None)
     } else {
@@ -74,7 +76,7 @@ pub(in crate::cli) struct Add {
     name: String,
     /// Add a destination to this bundle, with the same file, query, schedule and rules.
     #[arg(long, conflicts_with_all = ["FileOptions", "ScheduleOptions", "Answers", "KeepingOptions"])]
-    #[arg(conflicts_with_all = ["statement", "row_key", "method", "delivered", "refused", "status_route"])]
+    #[arg(conflicts_with_all = ["statement", "row_key", "send", "method", "delivered", "refused", "status_route"])]
     bundle: Option<String>,
     /// Serve it only where the database is for this: development, test, staging or production.
     #[arg(long, value_name = "NAME")]
@@ -137,6 +139,11 @@ impl Add {
             "checked": findings.is_some(), "findings": findings.as_deref().unwrap_or_default(),
             "public_key": draft.new_key.as_ref().map(|key| &key.public),
         });
+        if let Some(example) = draft.file.example() {
+            for warning in example.warnings(&draft.file.options, draft.schedule.time_zone.is_some()) {
+                output.notice(&format!("Warning: {warning}"));
+            }
+        }
         output.answer(&document, || added(&draft, &bundle, embedded, findings.is_some()))?;
         Ok(Ended::Done)
     }
@@ -188,6 +195,13 @@ fn added(draft: &Draft, bundle: &Path, embedded: bool, is_checked: bool) -> Stri
         };
         next.push(format!("waybill partner check{embedded} {name} --as YOU    # {when}"));
     }
+    let scope = draft.parameters().iter().fold(String::new(), |scope, name| format!("{scope} --scope {name}=VALUE"));
+    if draft.query.as_ref().is_some_and(query::Query::begins_with_history) {
+        // It is printed as a comment, so that pasting all these lines skips nothing.
+        next.push(format!(
+            "# only if the existing rows must not be sent: waybill row skip{embedded} {name}{of_tenant}{scope} --as YOU --reason WHY"
+        ));
+    }
     if draft.schedule.is_set() {
         if !is_checked {
             next.push(format!(
@@ -201,13 +215,8 @@ fn added(draft: &Draft, bundle: &Path, embedded: bool, is_checked: bool) -> Stri
         next.push(format!("waybill partner run{embedded} {name}{of_tenant} --as YOU --wait"));
     } else {
         let file = if draft.query.is_none() { " --file PATH" } else { "" };
-        let scope = draft
-            .parameters()
-            .iter()
-            .fold(String::new(), |scope, parameter| format!("{scope} --scope {parameter}=VALUE"));
         next.push(format!("waybill job create{embedded} --destination {name}{of_tenant}{file}{scope} --as YOU --wait"));
     }
-    let rows = draft.query.as_ref().map(|query| format!("  rows      {}\n", query.which_rows())).unwrap_or_default();
     let answers = draft.file.example().and_then(|example| example.answers_name(&draft.file.options));
     let mut answers = answers.map(|name| format!("  answers   {name}\n")).unwrap_or_default();
     let returns = draft.file.example().and_then(|example| example.returns_in_words(&draft.file.options));
@@ -221,9 +230,9 @@ fn added(draft: &Draft, bundle: &Path, embedded: bool, is_checked: bool) -> Stri
         )
     });
     format!(
-        "\nAdded: {}\n  files     {}\n{rows}{answers}  tenant    {} ({}:tenant in queries is {})\n  promised  {}\n  kept      {}\n{}Next:\n  {}",
+        "\nAdded: {}\n{}{answers}  tenant    {} ({}:tenant in queries is {})\n  promised  {}\n  kept      {}\n{}Next:\n  {}",
         bundle.display(),
-        draft.file_name(),
+        draft.summary(),
         tenant.typed(),
         if tenant.is_new { "new; " } else { "" },
         tenant.id,

@@ -14,16 +14,17 @@ use waybill_rules::job::remedy::Remedy;
 use waybill_rules::rows::DELIVERED_UNTIL;
 use waybill_service::app;
 use waybill_service::config::Config;
-use waybill_source::{Column, Database, Dialect, SourceError, key_columns};
+use waybill_source::{Column, Database, Dialect, Layout, SourceError, key_columns};
 
 use super::access::absolute;
 use super::example::Example;
 use super::prompt::{Prompt, any_text, existing_file, yes_or_no};
+use super::proposal::{WholeTable, table_name};
+use super::rows::ask_for_key;
 use crate::cli::arguments::UsageError;
 
 /// The private file in the bundle for an address that has a password.
 pub(super) const ADDRESS_FILE: &str = "database-url";
-const KEY_QUESTION: &str = "Which columns identify a row? (such as id, or order_id, line)";
 const DESCRIBE_WITHIN: Duration = Duration::from_secs(20);
 /// This is half of the size that `destinations.toml` may have.
 const LONGEST_QUERY_BYTES: u64 = 512 << 10;
@@ -42,7 +43,12 @@ pub(super) struct QueryOptions {
     /// The file with that address.
     #[arg(long, value_name = "FILE", group = "database")]
     from_file: Option<PathBuf>,
-    /// The query.
+    /// The table or view whose new rows are sent. The key and the query are worked out from it.
+    ///
+    /// Write TABLE or SCHEMA.TABLE, with capitals where the database has them.
+    #[arg(long, value_name = "NAME", group = "statement")]
+    pub table: Option<String>,
+    /// A query, in place of a table.
     ///
     /// `:tenant` is the tenant's id; any other `:name` comes from a job's --scope, as text. A schedule gives
     /// `:period_start` and `:period_end`.
@@ -54,18 +60,22 @@ pub(super) struct QueryOptions {
     /// All rows that the query reads belong to this tenant, so it needs no `:tenant`.
     #[arg(long)]
     pub all_rows: bool,
-    /// The columns that identify a row, such as `id`. Rows that have left are then withheld from later files.
+    /// The columns that identify a row, such as `id`. Each row is then sent once.
     ///
     /// The query can use `:delivered_until`, the time up to which everything has been delivered.
     #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
     row_key: Vec<String>,
-    /// Which rows leave: new ones, also those that have changed, or all.
-    #[arg(long, value_parser = ["once", "changes", "all"], default_value = "once", requires = "row_key")]
-    send: String,
+    /// Which rows are sent: new ones, also changed ones, or all [default with --table or --row-key: once].
+    #[arg(long, value_parser = ["once", "changes", "all"])]
+    pub send: Option<String>,
 }
 
 pub(super) struct Query {
     pub sql: String,
+    /// `None` unless the database's catalog was read.
+    pub layout: Option<Layout>,
+    pub whole_table: Option<WholeTable>,
+    pub has_proposed_watermark: bool,
     pub all_rows: bool,
     /// The columns of its `row_key`, and its `send`.
     pub keyed: Option<(Vec<String>, String)>,
@@ -75,6 +85,7 @@ pub(super) struct Query {
     pub secret_address: Option<String>,
     pub is_embedded: bool,
     pub dialect: Dialect,
+    place: Database,
 }
 
 impl QueryOptions {
@@ -90,28 +101,36 @@ impl QueryOptions {
                 prompt.require(question, "there is no database; use --from, --from-env or --from-file", parse)?;
         }
         let (mut secret_address, mut is_embedded) = (None, false);
-        let database = match (&self.from_env, &self.from_file) {
-            (Some(variable), _) => ("url_env", variable.as_str().into()),
-            (None, Some(file)) => ("url_file", absolute(file)?),
+        let (database, place) = match (&self.from_env, &self.from_file) {
+            (Some(variable), _) => (("url_env", variable.as_str().into()), Database::UrlEnv(variable.clone())),
+            (None, Some(file)) => (("url_file", absolute(file)?), Database::UrlFile(file.clone())),
             (None, None) => {
                 let url = database_address(self.from.as_deref().unwrap_or_default())
                     .map_err(|why| UsageError(format!("--from: {why}")))?;
                 is_embedded = url == "embedded";
-                if carries_password(&url) {
-                    secret_address = Some(url);
-                    ("url_file", ADDRESS_FILE.into())
+                let url = if is_embedded { app::embedded_url(config)? } else { url };
+                if !is_embedded && carries_password(&url) {
+                    secret_address = Some(url.clone());
+                    (("url_file", ADDRESS_FILE.into()), Database::Url(url))
                 } else {
-                    ("url", if is_embedded { app::embedded_url(config)? } else { url }.into())
+                    (("url", url.as_str().into()), Database::Url(url))
                 }
             }
         };
-        let place = (self.from_env.clone().map(Database::UrlEnv))
-            .or_else(|| self.from_file.clone().map(Database::UrlFile))
-            .or_else(|| self.from.clone().map(Database::Url));
-        // An address that cannot be read is reported when the database is tried.
-        let dialect = place.as_ref().and_then(Dialect::of_database).unwrap_or_default();
-        let sql = "SELECT 1".to_owned();
-        Ok(Query { sql, all_rows: true, keyed: None, database, secret_address, is_embedded, dialect })
+        Ok(Query {
+            sql: "SELECT 1".to_owned(),
+            layout: None,
+            whole_table: None,
+            has_proposed_watermark: false,
+            all_rows: true,
+            keyed: None,
+            database,
+            secret_address,
+            is_embedded,
+            // An address that cannot be read is reported when the database is tried.
+            dialect: Dialect::of_database(&place).unwrap_or_default(),
+            place,
+        })
     }
 
     /// Puts the query into `query`. Returns false if the person wants to correct the database instead.
@@ -122,28 +141,28 @@ impl QueryOptions {
         prompt: Prompt,
     ) -> anyhow::Result<bool> {
         let needs = example.map(Example::needs).unwrap_or_default();
-        if self.sql.is_none() && self.sql_file.is_none() {
-            prompt.say(
-                "A query can use :tenant, a job's own :parameters, and a schedule's :period_start and :period_end.",
-            );
+        if self.table.is_none() && self.sql.is_none() && self.sql_file.is_none() {
             if example.is_some() {
                 prompt.say(&needs);
             }
-            let missing = format!("there is no query; use --sql or --sql-file\n{needs}");
-            let question = "Which query gives the rows? (one line, or a file's name; `back` for another database)";
+            let missing = format!("there is no query; use --table, --sql or --sql-file\n{needs}");
+            let question =
+                "Which table has the rows? (or a query in one line, or a file with one; `back` for another database)";
             let answer = prompt.require(question, missing.trim_end(), any_text)?;
             match existing_file(&answer) {
                 Ok(file) => self.sql_file = Some(file),
                 Err(_) if answer == "back" => return Ok(false),
-                Err(why) if !answer.contains(' ') => bail!(UsageError(why)),
-                Err(_) => self.sql = Some(answer),
+                Err(_) if is_query(&answer) => self.sql = Some(answer),
+                Err(why) if answer.contains('/') || answer.rsplit('.').next() == Some("sql") => bail!(UsageError(why)),
+                Err(_) => self.table = Some(answer),
             }
         }
-        let sql = match &self.sql_file {
-            Some(file) => {
-                read_query(file).map_err(|why| UsageError(format!("--sql-file {}: {why}", file.display())))?
+        let sql = match (&self.sql_file, &self.table) {
+            (Some(file), _) => {
+                read_text(file).map_err(|why| UsageError(format!("--sql-file {}: {why}", file.display())))?
             }
-            None => self.sql.clone().unwrap_or_default(),
+            (None, Some(table)) => format!("SELECT * FROM {}", table_name(table, query.dialect)),
+            (None, None) => self.sql.clone().unwrap_or_default(),
         };
         query.all_rows = match query.dialect.check(&sql) {
             _ if sql.trim().is_empty() => bail!(UsageError("the query is empty".to_owned())),
@@ -155,10 +174,12 @@ impl QueryOptions {
         // A payment must never leave twice.
         let of_example = example.and_then(|example| example.currency).map(|_| vec!["id".to_owned()]);
         let row_key = (!row_key.is_empty()).then_some(row_key).or(of_example);
-        (query.sql, query.keyed) = (sql, row_key.map(|row_key| (row_key, self.send.clone())));
+        let send = self.send.as_deref().unwrap_or("once");
+        (query.layout, query.whole_table, query.has_proposed_watermark) = (None, None, false);
+        (query.sql, query.keyed) = (sql, row_key.map(|row_key| (row_key, send.to_owned())));
         if query.keyed.is_none() && query.reads_delivered_until() {
             let missing = format!("the query uses :{DELIVERED_UNTIL}, so it needs a key, such as --row-key id");
-            query.keyed = Some((prompt.require(KEY_QUESTION, &missing, key_columns_of)?, self.send.clone()));
+            query.keyed = Some((ask_for_key(None, None, &missing, prompt)?, send.to_owned()));
         }
         Ok(true)
     }
@@ -202,50 +223,29 @@ impl QueryOptions {
 
     /// The word about all rows is forgotten too, because it was about that query.
     pub fn forget_sql(&mut self) {
-        (self.sql, self.sql_file, self.all_rows) = (None, None, false);
+        (self.table, self.sql, self.sql_file, self.all_rows) = (None, None, None, false);
     }
 }
 
 impl Query {
-    fn reads_delivered_until(&self) -> bool {
+    pub fn reads_delivered_until(&self) -> bool {
         self.dialect.parameters(&self.sql).any(|name| name == DELIVERED_UNTIL)
     }
 
-    /// Asks which rows each file has, unless that is known.
-    pub fn ask_which_rows(&mut self, columns: Option<&[Column]>, prompt: Prompt) -> anyhow::Result<()> {
-        if self.keyed.is_some() || !prompt.is_interactive() {
-            return Ok(());
+    /// Reads the database's catalog, and writes the query for a table.
+    pub async fn read_layout(&mut self, table: Option<&str>, prompt: Prompt) -> Result<(), OperationError> {
+        let layout = match Layout::read("rows", &self.sql, self.dialect, &self.place, DESCRIBE_WITHIN).await {
+            Ok(layout) => layout,
+            Err(error) if table.is_some() => return Err(refusal(&error, prompt)),
+            // A query can do without a proposal, and its errors are reported when it is described.
+            Err(_) => return Ok(()),
+        };
+        self.whole_table = WholeTable::of_query(&self.sql);
+        if let Some(table) = table {
+            self.sql = self.whole_table.insert(WholeTable::of_table(table, &layout, self.dialect)).sql();
         }
-        let question =
-            "Does each file have all rows of the query, only new ones, or also changed ones? [all/new/changes]";
-        let send = prompt.require(question, "", |text| match text.to_lowercase().as_str() {
-            "all" => Ok(None),
-            "new" | "once" => Ok(Some("once")),
-            "changes" | "changed" => Ok(Some("changes")),
-            _ => Err("answer all, new or changes".to_owned()),
-        })?;
-        if let Some(send) = send {
-            let row_key = prompt.require(KEY_QUESTION, "", |text| {
-                let row_key = key_columns_of(text)?;
-                let fault = columns.and_then(|columns| key_columns(&row_key, columns).err());
-                fault.map_or(Ok(row_key), |fault| Err(fault.to_string()))
-            })?;
-            self.keyed = Some((row_key, send.to_owned()));
-        }
+        self.layout = Some(layout);
         Ok(())
-    }
-
-    /// Which rows leave, in a few words.
-    pub fn which_rows(&self) -> String {
-        match &self.keyed {
-            Some((key, send)) if send == "once" => format!("each row once, by {}", key.join(", ")),
-            Some((key, send)) if send == "changes" => format!("new and changed rows, by {}", key.join(", ")),
-            Some(_) => "all that the query returns, in every file".to_owned(),
-            None => {
-                "all that the query returns, in every file; to send each row once, set row_key in destinations.toml"
-                    .to_owned()
-            }
-        }
     }
 
     /// What a job's scope has to give.
@@ -280,9 +280,9 @@ fn refusal(error: &SourceError, prompt: Prompt) -> OperationError {
     }
 }
 
-fn key_columns_of(text: &str) -> Result<Vec<String>, String> {
-    let names: Vec<_> = text.split(',').map(|name| name.trim().to_owned()).collect();
-    if names.iter().any(String::is_empty) { Err("put one comma between two names".to_owned()) } else { Ok(names) }
+/// A table's name has a space only inside quotes.
+fn is_query(answer: &str) -> bool {
+    answer.split_once(char::is_whitespace).is_some_and(|(first, _)| !first.contains(['"', '`']))
 }
 
 fn database_address(text: &str) -> Result<String, String> {
@@ -290,8 +290,8 @@ fn database_address(text: &str) -> Result<String, String> {
     if known { Ok(text.to_owned()) } else { Err(format!("write {}, or `embedded`", Dialect::FORMS)) }
 }
 
-/// A query as editors save it: UTF-8, or UTF-16 with a byte order mark.
-fn read_query(file: &Path) -> anyhow::Result<String> {
+/// Reads a text as editors save it: UTF-8, or UTF-16 with a byte order mark.
+pub(super) fn read_text(file: &Path) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     std::fs::File::open(file)?.take(LONGEST_QUERY_BYTES + 1).read_to_end(&mut bytes)?;
     anyhow::ensure!(bytes.len() as u64 <= LONGEST_QUERY_BYTES, "it has more than {} KiB", LONGEST_QUERY_BYTES >> 10);

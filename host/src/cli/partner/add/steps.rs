@@ -8,6 +8,7 @@ pub(super) enum Step {
     Format,
     Database,
     Query,
+    Encryption,
     Settings,
     Name,
     Schedule,
@@ -28,12 +29,13 @@ pub(super) enum Choice {
 }
 
 impl Step {
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Address,
         Self::Login,
         Self::Format,
         Self::Database,
         Self::Query,
+        Self::Encryption,
         Self::Settings,
         Self::Name,
         Self::Schedule,
@@ -46,12 +48,16 @@ impl Step {
     /// What a person can do when this step fails. If there is only one choice, nobody is asked.
     pub fn choices(self) -> Vec<Choice> {
         let (changes, others): (&[Self], &[Choice]) = match self {
-            Self::Address | Self::Format | Self::Query | Self::Name | Self::Agreement | Self::DoneFile => {
-                (&[self], &[])
-            }
+            Self::Address
+            | Self::Format
+            | Self::Query
+            | Self::Encryption
+            | Self::Name
+            | Self::Agreement
+            | Self::DoneFile => (&[self], &[]),
             Self::Login => (&[Self::Address, Self::Login], &[Choice::Retry, Choice::Later]),
             Self::Database => (&[Self::Database], &[Choice::Retry, Choice::Later]),
-            Self::Settings => (&[Self::Settings, Self::Format, Self::Query], &[]),
+            Self::Settings => (&[Self::Settings, Self::Format, Self::Query, Self::Encryption], &[]),
             Self::Schedule => (&[Self::Schedule, Self::Name], &[]),
             Self::ServerCheck => {
                 (&[Self::Address, Self::Login, Self::Name, Self::Agreement], &[Choice::Retry, Choice::Later])
@@ -65,10 +71,11 @@ impl Step {
     pub const fn dependents(self) -> &'static [Self] {
         match self {
             Self::Address => &[Self::Login, Self::ServerCheck],
-            Self::Login | Self::Agreement | Self::DoneFile => &[Self::ServerCheck],
+            Self::Login | Self::Encryption | Self::Agreement | Self::DoneFile => &[Self::ServerCheck],
             Self::Format => &[Self::Database, Self::Query, Self::Settings, Self::Schedule],
             Self::Database => &[Self::Query],
-            Self::Query | Self::Name => &[Self::Schedule],
+            Self::Query => &[Self::Schedule],
+            Self::Name => &[Self::Schedule, Self::ServerCheck],
             Self::Settings | Self::Schedule | Self::ServerCheck | Self::Finish => &[],
         }
     }
@@ -83,6 +90,7 @@ impl Choice {
             Self::Change(Step::Format) => "format",
             Self::Change(Step::Database) => "database",
             Self::Change(Step::Query) => "query",
+            Self::Change(Step::Encryption) => "encryption",
             Self::Change(Step::Settings) => "settings",
             Self::Change(Step::Name) => "name",
             Self::Change(Step::Schedule) => "schedule",

@@ -20,6 +20,11 @@ pub(super) struct ChosenTenant {
 }
 
 impl ChosenTenant {
+    /// True while the installation has only the tenant that nobody named.
+    pub fn is_implicit(&self) -> bool {
+        self.is_only && self.name.as_deref() == Some(FIRST)
+    }
+
     /// What follows `--tenant`: the name, if a shell takes it as it is.
     pub fn typed(&self) -> String {
         let plain = |name: &String| name.chars().all(|c| c.is_alphanumeric() || "-_.".contains(c));

@@ -1,0 +1,68 @@
+//! What a database's catalog says about a query's columns. `partner add` proposes a key and a watermark from it.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use uuid::Uuid;
+
+use crate::dialect::Drivers;
+use crate::driver::Settings;
+use crate::{Database, Dialect, SourceError, address, query};
+
+#[derive(Debug, Clone, Default)]
+pub struct Layout {
+    pub columns: Vec<LayoutColumn>,
+    /// The primary key of the table that the columns come from. It is empty if they come from a view or from several tables.
+    pub table_key: Vec<String>,
+}
+
+#[derive(Debug, Clone)]
+pub struct LayoutColumn {
+    pub name: String,
+    /// Its name in that table, unless it is computed.
+    pub stored_name: Option<String>,
+    pub kind: ColumnKind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ColumnKind {
+    TimeWithZone,
+    TimeWithoutZone,
+    /// A type of PostgreSQL that can be read only with `::text`, such as an array.
+    NeedsCast,
+    Other,
+}
+
+impl Layout {
+    /// Asks the database without running the query. `name` names the query in errors.
+    pub fn read<'a>(
+        name: &'a str,
+        sql: &'a str,
+        dialect: Dialect,
+        database: &'a Database,
+        within: Duration,
+    ) -> BoxFuture<'a, Result<Self, SourceError>> {
+        Box::pin(async move {
+            let bound = query::bind_nothing(dialect.lexer(), name, sql, Uuid::nil())?;
+            let settings = Settings { within: Some(within), one_query: true, ..Settings::default() };
+            let snapshot = Drivers::default().of(dialect).snapshot(address::url(name, database)?, settings);
+            let layout = tokio::time::timeout(within, snapshot.layout(name, bound)).await;
+            layout.unwrap_or_else(|_| Err(SourceError::NotDescribed { query: name.to_owned(), within }))
+        })
+    }
+
+    /// The primary key under the names that the query gives it, if the query returns all of it.
+    pub fn key(&self) -> Option<Vec<String>> {
+        let returned = |stored: &String| {
+            let column = self.columns.iter().find(|column| column.stored_name.as_ref() == Some(stored))?;
+            Some(column.name.clone())
+        };
+        self.table_key.iter().map(returned).collect::<Option<Vec<_>>>().filter(|key| !key.is_empty())
+    }
+}
+
+/// Returns the table if all are the same one.
+pub(crate) fn only_table<T: PartialEq>(mut tables: impl Iterator<Item = T>) -> Option<T> {
+    let first = tables.next()?;
+    tables.all(|table| table == first).then_some(first)
+}

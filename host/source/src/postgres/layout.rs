@@ -1,0 +1,38 @@
+//! Finds the table behind a query's columns, and its primary key.
+
+use tokio_postgres::types::Type;
+use tokio_postgres::{Client, Column, Error};
+
+use super::value::Decoder;
+use crate::layout::{ColumnKind, Layout, LayoutColumn, only_table};
+use crate::query::BoundQuery;
+
+/// The key's columns come first. A primary key covers a table's partitions, but not the tables that inherit from it.
+const COLUMNS: &str = "SELECT attnum, attname::text, coalesce(attnum = ANY (conkey), false) \
+    FROM pg_attribute JOIN pg_class ON pg_class.oid = attrelid \
+    LEFT JOIN pg_constraint ON conrelid = attrelid AND contype = 'p' AND (relkind = 'p' OR NOT relhassubclass) \
+    WHERE attrelid = $1 ORDER BY array_position(conkey, attnum)";
+
+pub(super) async fn read(client: &Client, bound: &BoundQuery) -> Result<Layout, Error> {
+    let statement = client.prepare_typed(&bound.sql, &vec![Type::TEXT; bound.values.len()]).await?;
+    let table = only_table(statement.columns().iter().filter_map(Column::table_oid));
+    let mut stored: Vec<(i16, String, bool)> = Vec::new();
+    for row in client.query_typed(COLUMNS, &[(&table, Type::OID)]).await? {
+        stored.push((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?));
+    }
+    let column = |column: &Column| LayoutColumn {
+        name: column.name().to_owned(),
+        stored_name: stored.iter().find(|(id, ..)| Some(*id) == column.column_id()).map(|(_, name, _)| name.clone()),
+        kind: match Decoder::of(column.type_()) {
+            Some(Decoder::TimestampTz) => ColumnKind::TimeWithZone,
+            Some(Decoder::Timestamp) => ColumnKind::TimeWithoutZone,
+            Some(_) => ColumnKind::Other,
+            None => ColumnKind::NeedsCast,
+        },
+    };
+    let columns = statement.columns().iter().map(column).collect();
+    Ok(Layout {
+        columns,
+        table_key: stored.into_iter().filter_map(|(_, name, is_key)| is_key.then_some(name)).collect(),
+    })
+}

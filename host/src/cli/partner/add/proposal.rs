@@ -1,0 +1,90 @@
+//! Writes the queries that `partner add` proposes.
+//!
+//! The ledger keeps a row from being sent twice, so a watermark only saves reading. A wrong one loses rows. It is therefore
+//! added only to a query that reads a whole table, where a row is due from the moment when it is created.
+
+use regex::Regex;
+use waybill_rules::schedule::PERIOD;
+use waybill_source::{ColumnKind, Dialect, Layout, LayoutColumn};
+
+/// The usual names of a row's time of creation, without underscores. A date of the business, such as `ordered_at`, can lie
+/// long before that.
+const CREATION_TIMES: [&str; 8] =
+    ["createdat", "created", "createdon", "createtime", "createdtime", "creationtime", "datecreated", "insertedat"];
+
+/// A query that reads every row of one table.
+pub(super) struct WholeTable {
+    select: String,
+    /// Its `ORDER BY` with the space before it, or nothing.
+    order: String,
+}
+
+/// Quotes `TABLE` or `SCHEMA.TABLE`, whether or not it was typed with quotes.
+pub(super) fn table_name(typed: &str, dialect: Dialect) -> String {
+    typed.splitn(2, '.').map(|part| dialect.quote(part.trim_matches(['"', '`']))).collect::<Vec<_>>().join(".")
+}
+
+/// Two days cover a transaction of one day, even if the column holds the local time of an unknown zone.
+const fn lookback(dialect: Dialect) -> &'static str {
+    match dialect {
+        Dialect::Postgres => "(:delivered_until::timestamptz - interval '2 days')",
+        Dialect::Mysql => "(:delivered_until - INTERVAL 2 DAY)",
+    }
+}
+
+impl WholeTable {
+    /// Names each column, so that the partner does not get one that is added to the table later.
+    pub fn of_table(table: &str, layout: &Layout, dialect: Dialect) -> Self {
+        let selected = |column: &LayoutColumn| {
+            dialect.quote(&column.name) + if column.kind == ColumnKind::NeedsCast { "::text" } else { "" }
+        };
+        let columns: Vec<_> = layout.columns.iter().map(selected).collect();
+        let key: Vec<_> = layout.table_key.iter().map(|name| dialect.quote(name)).collect();
+        Self {
+            select: format!("SELECT {}\nFROM {}", columns.join(", "), table_name(table, dialect)),
+            order: if key.is_empty() { String::new() } else { format!("\nORDER BY {}\n", key.join(", ")) },
+        }
+    }
+
+    /// Recognizes only the plainest form. With a condition or a join, an old row can become due at any time.
+    pub fn of_query(sql: &str) -> Option<Self> {
+        let name = r#"[\w."`]+"#;
+        let (column, sorted) = (format!(r"(?:\*|{name}(?:\s+as\s+{name})?)"), format!(r"{name}(?:\s+asc|\s+desc)?"));
+        let form = format!(
+            r"(?i)^\s*(select\s+{column}(?:\s*,\s*{column})*\s+from\s+{name})(\s+order\s+by\s+{sorted}(?:\s*,\s*{sorted})*|)[\s;]*$"
+        );
+        let (_, [select, order]) = Regex::new(&form).ok()?.captures(sql)?.extract();
+        Some(Self { select: select.to_owned(), order: order.to_owned() })
+    }
+
+    pub fn sql(&self) -> String {
+        format!("{}{}", self.select, self.order)
+    }
+
+    /// Returns `None` if no column says when a row was created. A row whose time is null or zero is read in every run.
+    pub fn with_watermark(&self, layout: &Layout, dialect: Dialect) -> Option<String> {
+        let (time, zone) = layout.columns.iter().find_map(|column| {
+            let name = column.stored_name.as_ref()?;
+            let zone = match column.kind {
+                ColumnKind::TimeWithoutZone if dialect == Dialect::Postgres => " AT TIME ZONE 'UTC'",
+                ColumnKind::TimeWithZone | ColumnKind::TimeWithoutZone => "",
+                ColumnKind::NeedsCast | ColumnKind::Other => return None,
+            };
+            CREATION_TIMES.contains(&name.to_lowercase().replace('_', "").as_str()).then(|| (dialect.quote(name), zone))
+        })?;
+        let (Self { select, order }, start) = (self, lookback(dialect));
+        Some(format!("{select}\nWHERE {time} >= {start}{zone}\n   OR {time} IS NULL OR {time} < '1971-01-01'{order}"))
+    }
+}
+
+/// Puts the watermark in the place of `:period_start`. Returns `None` unless that is only a lower bound for the rows, because
+/// a sum over the period, for example, would change its value.
+pub(super) fn without_period_start(sql: &str, dialect: Dialect) -> Option<String> {
+    let [start, _] = PERIOD;
+    let uses = |sql: &str| dialect.parameters(sql).filter(|name| *name == start).count();
+    let involved = r"(?is)\b(group|over|case|distinct|limit|fetch|left|right|full)\b|\bnot\s*\(|\bnot\s+between|\b(sum|count|min|max|avg|\w+_agg)\s*\(|\bselect\b.*\bselect\b|:period_start.*\bwhere\b";
+    let bound = Regex::new(r"(?i)([^<]>=?|\bbetween)\s*:period_start\b(?:::timestamptz\b)?").ok()?;
+    let proposed = bound.replace_all(sql, format!("$1 {}", lookback(dialect))).into_owned();
+    let is_only_a_bound = uses(sql) == 1 && bound.find_iter(sql).count() == 1 && uses(&proposed) == 0;
+    (is_only_a_bound && !Regex::new(involved).ok()?.is_match(sql)).then_some(proposed)
+}

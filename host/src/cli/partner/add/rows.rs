@@ -1,0 +1,116 @@
+//! Decides which rows each file has, with the key and the query that this needs.
+
+use waybill_rules::schedule::PERIOD;
+use waybill_source::{Column, Layout, key_columns};
+
+use super::prompt::{Prompt, yes_or_no};
+use super::proposal::without_period_start;
+use super::query::Query;
+use crate::cli::output::Output;
+
+const KEY_QUESTION: &str = "Which columns identify a row? (such as id, or order_id, line)";
+
+pub(super) fn ask_which_rows(prompt: Prompt) -> anyhow::Result<String> {
+    let question = "Does each file have all rows, only new ones, or also changed ones? [all/new/changes]";
+    prompt.require(question, "", |text| match text.to_lowercase().as_str() {
+        "all" => Ok("all".to_owned()),
+        "new" | "once" => Ok("once".to_owned()),
+        "changes" | "changed" => Ok("changes".to_owned()),
+        _ => Err("answer all, new or changes".to_owned()),
+    })
+}
+
+/// An empty answer takes the proposed key. `missing` is the error for a script.
+pub(super) fn ask_for_key(
+    proposed: Option<Vec<String>>,
+    columns: Option<&[Column]>,
+    missing: &str,
+    prompt: Prompt,
+) -> anyhow::Result<Vec<String>> {
+    let parse = |text: &str| {
+        let names: Vec<_> = text.split(',').map(|name| name.trim().to_owned()).collect();
+        if names.iter().any(String::is_empty) {
+            return Err("put one comma between two names".to_owned());
+        }
+        let fault = columns.and_then(|columns| key_columns(&names, columns).err());
+        fault.map_or(Ok(names), |fault| Err(fault.to_string()))
+    };
+    match proposed.filter(|_| prompt.is_interactive()) {
+        Some(key) => Ok(prompt.ask(&format!("{KEY_QUESTION} [{}]", key.join(", ")), parse)?.unwrap_or(key)),
+        None => prompt.require(KEY_QUESTION, missing, parse),
+    }
+}
+
+impl Query {
+    /// True if later files leave out the rows that were already sent.
+    pub fn skips_sent_rows(&self) -> bool {
+        self.keyed.as_ref().is_some_and(|(_, send)| send != "all")
+    }
+
+    /// Takes the primary key of a whole table. For any other query it is only proposed, because a join can repeat it.
+    pub fn choose_key(&mut self, send: String, columns: Option<&[Column]>, prompt: Prompt) -> anyhow::Result<()> {
+        let missing = "no primary key is known for these rows; name the columns that identify one, as in --row-key id";
+        let key = match self.layout.as_ref().and_then(Layout::key) {
+            Some(key) if self.whole_table.is_some() => key,
+            proposed => ask_for_key(proposed, columns, missing, prompt)?,
+        };
+        self.keyed = Some((key, send));
+        Ok(())
+    }
+
+    /// Changed rows get no watermark, because nothing proves that every update sets a column such as `updated_at`.
+    /// Neither does a key that may not be unique: only a run that reads both rows notices a repeated one.
+    pub fn with_watermark(&self) -> Option<String> {
+        let (layout, (key, send)) = self.layout.as_ref().zip(self.keyed.as_ref())?;
+        let table = self.whole_table.as_ref().filter(|_| send == "once" && layout.key().as_ref() == Some(key))?;
+        table.with_watermark(layout, self.dialect)
+    }
+
+    /// Warns of a query that selects new rows by period. Only a person's yes replaces it.
+    pub fn warn_of_periods(&mut self, prompt: Prompt, output: Output) -> anyhow::Result<()> {
+        let [has_start, has_end] = PERIOD.map(|name| self.parameters().contains(name));
+        let is_by_period = has_start || (has_end && !self.reads_delivered_until());
+        if !is_by_period || !self.skips_sent_rows() {
+            return Ok(());
+        }
+        let warning = "Warning: a query that selects by period can lose a row that is committed after its period's file was built.";
+        let Some(proposed) = without_period_start(&self.sql, self.dialect) else {
+            output.notice(&format!("{warning} Select from :delivered_until less two days, or leave the period out. The first file then has all older rows, unless you skip them."));
+            return Ok(());
+        };
+        output.notice(&format!(
+            "{warning} This query finds such rows. Its first file also has all older rows, unless you skip them:\n{proposed}"
+        ));
+        if prompt.is_interactive() && prompt.require("Use this query? [yes/no]", "", yes_or_no)? {
+            (self.sql, self.has_proposed_watermark) = (proposed, true);
+        }
+        Ok(())
+    }
+
+    /// Says in a few words which rows are sent.
+    pub fn which_rows(&self) -> String {
+        match &self.keyed {
+            Some((key, send)) if send == "once" => format!("each row once, by {}", key.join(", ")),
+            Some((key, send)) if send == "changes" => format!("new and changed rows, by {}", key.join(", ")),
+            _ => "all that the query returns, in every file".to_owned(),
+        }
+    }
+
+    /// True if the first file has the old rows too, and later files do not.
+    pub fn begins_with_history(&self) -> bool {
+        let [start, _] = PERIOD;
+        self.skips_sent_rows() && !self.parameters().contains(start)
+    }
+
+    /// Shows the query, and says how it finds late rows.
+    pub fn explanation(&self) -> String {
+        let reading = if self.has_proposed_watermark {
+            "\nEach run looks back two days for rows that were committed late. A daily check reports older ones, for ten years."
+        } else if self.begins_with_history() && !self.reads_delivered_until() {
+            "\nEach run reads all rows of this query, and leaves out those that were already sent."
+        } else {
+            ""
+        };
+        format!("The query is:\n  {}{reading}", self.sql.trim().replace('\n', "\n  "))
+    }
+}
