@@ -36,20 +36,47 @@ END;
 COMMENT ON FUNCTION audit_version IS 'Writes an entry of the audit about a change in a host''s partners directory.';
 REVOKE ALL ON FUNCTION audit_version FROM PUBLIC;
 
+CREATE FUNCTION revision_of(revision integer, digest text) RETURNS text LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN revision = 0 THEN split_part(digest, '-', 1) ELSE revision::text END;
+COMMENT ON FUNCTION revision_of IS
+    'Identifies the partner.toml of a version, by its number or else by the digest of its contents.';
+
 CREATE FUNCTION may_take_effect(
     own_host text, own_directory text, occasion text, destination uuid, own_revision integer, own_digest text
 ) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     in_force public.destination_versions;
+    own CONSTANT text := public.revision_of(own_revision, own_digest);
+    -- The revisions that this host's directory was last seen with.
+    seen text[];
 BEGIN
     SELECT * INTO in_force
     FROM public.destination_versions
     WHERE destination_id = destination AND in_force_since IS NOT NULL;
-    IF NOT FOUND OR in_force.digest = own_digest OR own_revision > in_force.revision THEN
+    IF NOT FOUND OR in_force.digest = own_digest OR own_revision > nullif(in_force.revision, 0) THEN
         RETURN true;
     END IF;
-    IF own_revision = in_force.revision
+    -- Without two numbers, only the history tells which partner.toml is newer.
+    IF 0 IN (own_revision, in_force.revision) AND own <> public.revision_of(in_force.revision, in_force.digest) THEN
+        seen := ARRAY(
+            SELECT public.revision_of(revision, digest)
+            FROM public.served_versions JOIN public.destination_versions USING (destination_id, digest)
+            WHERE destination_id = destination AND directory = own_directory
+              AND (occasion <> 'edit' OR host_id = own_host)
+        );
+        -- An edit of destinations.toml alone does not make the partner.toml beside it newer.
+        IF occasion = 'edit' AND own <> ALL (seen) THEN
+            RETURN true;
+        END IF;
+        -- A revision that was replaced returns only in a directory that had the one in force.
+        IF public.revision_of(in_force.revision, in_force.digest) <> ALL (seen) AND EXISTS (
+            SELECT FROM public.destination_versions
+            WHERE destination_id = destination AND chosen_at IS NOT NULL AND public.revision_of(revision, digest) = own
+        ) THEN
+            RETURN false;
+        END IF;
+    ELSIF own_revision = in_force.revision
        AND (
            occasion = 'edit'
            OR in_force.chosen_at < (
@@ -122,6 +149,17 @@ BEGIN
     END IF;
     UPDATE destination_versions SET in_force_since = NULL
     WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL RETURNING * INTO former;
+    -- A bundle that is numbered again may use an earlier number for other contents.
+    IF own.revision > 0
+       AND EXISTS (SELECT FROM destination_versions WHERE destination_id = own.destination_id AND revision = 0)
+    THEN
+        UPDATE destination_versions
+        SET (query_digest, parameters, description, required_parameters, typed_parameters, receiver) = (
+            SELECT query_digest, parameters, description, required_parameters, typed_parameters, receiver
+            FROM jsonb_populate_record(NULL::destination_versions, version)
+        )
+        WHERE destination_id = own.destination_id AND digest = own.digest RETURNING * INTO own;
+    END IF;
     -- An older version that only fills in for absent hosts stays older, so that they take over again when they return.
     UPDATE destination_versions
     SET in_force_since = clock_timestamp(), was_edited = was_edited OR is_edit,

@@ -153,7 +153,7 @@ fn describe_contradictions(context: &AttemptContext, against: &[&Finding]) -> St
     }
     let resume = resume_command(context);
     format!(
-        "the contract promises more than the server does: {}. Have the partner fix it, or correct partner.toml and raise `revision`. Then run: {resume}",
+        "the contract promises more than the server does: {}. Have the partner fix it, or correct partner.toml. Then run: {resume}",
         points.join("; ")
     )
 }

@@ -22,7 +22,7 @@ pub enum BundleFault {
     #[error("{file} {what}")]
     Component { file: String, what: String },
     #[error(
-        "{file} has the SHA-256 {found}, but partner.toml pins {pinned}; restore the pinned component, or pin the new one and raise `revision`"
+        "{file} has the SHA-256 {found}, but partner.toml pins {pinned}; restore the pinned component, or pin the new one"
     )]
     Digest { file: String, pinned: String, found: String },
     #[error("destination {destination} is already served by bundle {holder}; give each destination its own id")]

@@ -1,9 +1,10 @@
-//! Keeps a worker from building a job that its bundle does not fit. It must have the `row_key` and the receiver that are
-//! in force, and for a scheduled job also the job's queries and its schedule.
+//! Keeps a worker from building a job that its bundle does not fit. It must have the `row_key`, the receiver and the
+//! protection that are in force, and for a scheduled job also the job's queries and its schedule.
 
 use std::time::Duration;
 
 use uuid::Uuid;
+use waybill_bundle::Protection;
 use waybill_plugin::ServedDestination;
 use waybill_rules::policy::DestinationRules;
 use waybill_rules::schedule::PERIOD;
@@ -49,6 +50,10 @@ pub(crate) async fn choose_host(
         tracing::debug!(%job, "the job is left to a host with the row_key that is in force");
         return Ok(HostChoice::Elsewhere(soon()));
     }
+    if served.is_some_and(|own| lacks_protection(own, facts)) && facts.conditions.too_late().is_none() {
+        tracing::debug!(%job, "the job is left to a host that encrypts and signs as the version in force does");
+        return Ok(HostChoice::Elsewhere(soon()));
+    }
     let has_period = PERIOD.iter().any(|bound| facts.scope.get(bound).is_some());
     // Policy ends a job that is too late, whatever its queries are.
     let Some(ServedDestination { destination, .. }) =
@@ -70,6 +75,13 @@ pub(crate) async fn choose_host(
     }
     tracing::debug!(%job, has_queries, knows_schedule, "the scheduled job is left to a host with its bundle");
     Ok(HostChoice::Elsewhere(if bound.are_served { soon() } else { WAIT_FOR_A_HOST }))
+}
+
+/// A numbered revision is exempt, because putting an older one back is a released way to deliver with it.
+fn lacks_protection(ServedDestination { bundle, destination }: &ServedDestination, facts: &PolicyFacts) -> bool {
+    // The database enforces approvals for every host.
+    let own = Protection { approval: true, ..destination.protection(&bundle.manifest) };
+    !bundle.manifest.is_numbered() && !Protection::from_stored(&facts.rules).beyond(&own).is_empty()
 }
 
 /// The wait varies, so that this host does not get the wake-up before the right one every time.

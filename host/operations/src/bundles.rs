@@ -2,8 +2,9 @@
 //!
 //! Three things can differ: what is in the directory, what the database has, and what a host serves. The first two are read here;
 //! the third follows from them. A sound bundle is served as it is here, even an older one. If a bundle is refused, running hosts
-//! continue with the previous version, and a host that starts does not serve it at all.
+//! continue with the previous version unless the change asks for more protection, and a host that starts does not serve it at all.
 
+use std::cmp::Ordering;
 use std::collections::HashSet;
 use std::path::Path;
 
@@ -17,6 +18,7 @@ use waybill_upkeep as upkeep;
 
 use crate::destinations::{DISABLED, RETIRED, disabled_by, is_retired, resumed_by, status, status_word};
 use crate::error::OperationError;
+use crate::refused_changes::RefusedChanges;
 use crate::server_check::{CheckSummary, summarize};
 
 /// The bundles of a partners directory, and the destinations in the database.
@@ -25,6 +27,7 @@ pub struct Bundles {
     pub all: Vec<ExaminedBundle>,
     /// Destinations that the database has, but no readable `destinations.toml` here.
     missing: Vec<DestinationState>,
+    refused: RefusedChanges,
 }
 
 impl Bundles {
@@ -42,7 +45,7 @@ impl Bundles {
         let here: HashSet<Uuid> =
             all.iter().flat_map(|bundle| &bundle.destinations).map(|destination| destination.id).collect();
         missing.retain(|state| !here.contains(&state.id));
-        Ok(Self { directory, all, missing })
+        Ok(Self { directory, all, missing, refused: RefusedChanges::read(pool).await? })
     }
 
     /// The destinations in the database whose entries in this bundle cannot be read. They are found by
@@ -73,9 +76,9 @@ impl Bundles {
     ) -> Result<Vec<(DestinationStatus, Option<&'a Destination>)>, OperationError> {
         let mut all = Vec::new();
         for destination in &bundle.destinations {
-            all.push((DestinationStatus::read(pool, bundle, destination).await?, Some(destination)));
+            all.push((DestinationStatus::read(pool, bundle, destination, &self.refused).await?, Some(destination)));
         }
-        all.extend(self.unread_of(bundle).map(|state| (DestinationStatus::unread(bundle, state), None)));
+        all.extend(self.unread_of(bundle).map(|state| (DestinationStatus::unread(bundle, state, &self.refused), None)));
         Ok(all)
     }
 
@@ -110,7 +113,7 @@ pub struct DestinationStatus {
     pub how: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
-    /// The revision that the database has.
+    /// The revision that the database has, or 0 if its `partner.toml` has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_database: Option<i32>,
     /// The command that resumes it, if a person has to.
@@ -123,15 +126,18 @@ pub struct DestinationStatus {
 }
 
 impl DestinationStatus {
-    pub async fn read(
+    async fn read(
         pool: &Pool,
         examined: &ExaminedBundle,
         destination: &Destination,
+        hosts: &RefusedChanges,
     ) -> Result<Self, OperationError> {
         let state = store::destination_state(pool, destination.id).await?;
-        let apart = match apart(examined, destination, state.as_ref())? {
+        let apart = match apart(examined, destination, state.as_ref(), hosts)? {
             None if state.is_none() => match (&examined.manifest, holder_of_name(pool, destination).await?) {
-                (Some(manifest), Some(by)) => refused(manifest, destination, None, &JoinOutcome::NameTaken { by }),
+                (Some(manifest), Some(by)) => {
+                    refused(manifest, destination, &goes_on(None, hosts), &JoinOutcome::NameTaken { by })
+                }
                 _ => None,
             },
             apart => apart,
@@ -170,14 +176,22 @@ impl DestinationStatus {
         self.how == "refused"
     }
 
+    /// True if the database has another version of it than the partners directory.
+    pub fn is_not_in_force(&self) -> bool {
+        self.in_database.is_some()
+            && ["refused", "not joined", "older version serves", "older than the database's"]
+                .contains(&self.how.as_str())
+    }
+
     /// Returns [`Self::next`], unless the text `said` already contains that command.
     pub fn next_after(&self, said: &str) -> Option<&String> {
         self.next.as_ref().filter(|next| !said.contains(next.as_str()))
     }
 
     /// The status of a destination whose `destinations.toml` cannot be read.
-    fn unread(bundle: &ExaminedBundle, state: &DestinationState) -> Self {
-        let why = fault_of(bundle, state).map(|problem| format!("{problem}{}{}", goes_on(Some(state)), also(state)));
+    fn unread(bundle: &ExaminedBundle, state: &DestinationState, hosts: &RefusedChanges) -> Self {
+        let why =
+            fault_of(bundle, state).map(|problem| format!("{problem}{}{}", goes_on(Some(state), hosts), also(state)));
         Self { how: "refused".to_owned(), why, next: resumed_by(state), ..Self::of_database(state) }
     }
 
@@ -226,29 +240,32 @@ fn apart(
     examined: &ExaminedBundle,
     destination: &Destination,
     state: Option<&DestinationState>,
+    hosts: &RefusedChanges,
 ) -> Result<Option<(&'static str, String)>, OperationError> {
     if let Some(problem) = examined.problems.first() {
-        return Ok(Some(("refused", format!("{problem}{}", goes_on(state)))));
+        return Ok(Some(("refused", format!("{problem}{}", goes_on(state, hosts)))));
     }
     let (Some(manifest), Some(state)) = (&examined.manifest, state) else { return Ok(None) };
     if state.tenant != destination.tenant || state.partner != manifest.partner {
-        return Ok(refused(manifest, destination, None, &JoinOutcome::Foreign));
+        return Ok(refused(manifest, destination, &goes_on(None, hosts), &JoinOutcome::Foreign));
     }
-    let (in_database, revision) = (i64::from(state.revision), i64::from(manifest.revision));
+    let (in_database, revision, order) = (state.revision, manifest.revision, manifest.compare_revision(state.revision));
     let own = serde_json::to_value(destination.revision_digests(manifest))?;
     let differ = store::differing_digests(&state.digests, &own);
-    Ok(if in_database < revision {
+    Ok(if order == Some(Ordering::Greater) {
         let why = format!(
             "hosts still use revision {in_database}, not {revision}: they are compiling the new one, or their log says why they refuse it"
         );
         Some(("older version serves", why))
-    } else if in_database > revision {
+    } else if order == Some(Ordering::Less) {
         let why = format!(
             "hosts with this directory deliver under its contract, revision {revision}, but the database has revision {in_database}: restore that one, or raise `revision` above it"
         );
         Some(("older than the database's", why))
+    } else if order.is_none() && !differ.is_empty() {
+        Some(("not joined", "another partner.toml is in force: no host has loaded this one yet, or it is an outdated copy (see `waybill doctor`)".to_owned()))
     } else if !differ.is_empty() {
-        refused(manifest, destination, Some(state), &JoinOutcome::SameRevision { differ })
+        refused(manifest, destination, &goes_on(Some(state), hosts), &JoinOutcome::SameRevision { differ })
     } else if state.digests != own || state.name != destination.name {
         Some(("not joined", "no host has applied the latest changes to destinations.toml yet, or running hosts have another version of it (see `waybill doctor`)".to_owned()))
     } else {
@@ -259,19 +276,20 @@ fn apart(
 fn refused(
     manifest: &Manifest,
     destination: &Destination,
-    state: Option<&DestinationState>,
+    consequence: &str,
     joining: &JoinOutcome,
 ) -> Option<(&'static str, String)> {
     let why = upkeep::registration_problem(manifest, destination, joining)?;
-    Some(("refused", format!("{why}{}", goes_on(state))))
+    Some(("refused", format!("{why}{consequence}")))
 }
 
 /// A clause that says what happens to a destination while its bundle is refused.
-fn goes_on(state: Option<&DestinationState>) -> String {
+fn goes_on(state: Option<&DestinationState>, hosts: &RefusedChanges) -> String {
     match state {
+        Some(state) if hosts.jobs_wait(state.id) => "; its jobs wait until this is fixed".to_owned(),
         Some(state) => format!(
-            "; running hosts continue with the previous version (revision {} in the database), but a host that starts will not serve it",
-            state.revision
+            "; running hosts continue with the previous version{}, but a host that starts will not serve it",
+            if state.revision == 0 { String::new() } else { format!(" (revision {} in the database)", state.revision) }
         ),
         None => "; running hosts continue with the previous version, if there is one".to_owned(),
     }

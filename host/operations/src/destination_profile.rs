@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
-use waybill_bundle::NamePatterns;
+use waybill_bundle::{NamePatterns, Protection};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::keeping::KeepingRules;
 use waybill_rules::policy::DestinationRules;
@@ -19,6 +19,7 @@ use waybill_store::{self as store, Pool};
 use crate::answers::AnswerFolder;
 use crate::destinations::{self, DestinationSummary};
 use crate::error::OperationError;
+use crate::refused_changes::RefusedChanges;
 use crate::server_check::{self, CheckSummary};
 use crate::words::counted;
 
@@ -27,7 +28,11 @@ use crate::words::counted;
 pub struct DestinationProfile {
     #[serde(flatten)]
     pub summary: DestinationSummary,
+    /// 0 if `partner.toml` has none.
     pub revision: i32,
+    /// Which of `encryption`, `signing` and `approval` are in force. For one file of a set, it has `encryption of NAME`.
+    #[serde(default)]
+    pub protection: Vec<String>,
     /// In sentences.
     pub contract: Vec<String>,
     /// The latest since its server or contract changed.
@@ -120,6 +125,14 @@ impl Keeping {
 }
 
 impl DestinationProfile {
+    pub fn protection_in_words(&self) -> String {
+        if self.protection.is_empty() {
+            "no encryption, signing or approval".to_owned()
+        } else {
+            self.protection.join(", ")
+        }
+    }
+
     /// False if it gets only finished files.
     pub fn builds_files(&self) -> bool {
         self.builder != "builtin:file"
@@ -174,8 +187,9 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
         },
         keyed_queries,
         answers: AnswerFolder::read(pool, id, &terms.rules).await?,
-        summary: destinations::summarize(pool, state).await?,
+        summary: destinations::summarize(pool, state, &RefusedChanges::read(pool).await?).await?,
         revision: terms.revision,
+        protection: Protection::from_stored(&terms.rules).beyond(&Protection::default()),
         contract: crate::partners::contract_in_words(&contract),
         check: check.map(|check| server_check::summarize(&check, &contract, &names, &limits)),
         server: terms.endpoint,

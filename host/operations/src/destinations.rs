@@ -9,6 +9,7 @@ use waybill_store::{self as store, DestinationState, Pool, StoreError, Switch, S
 use crate::action::Action;
 use crate::error::OperationError;
 use crate::message::Message;
+use crate::refused_changes::RefusedChanges;
 use crate::{command_line, server_check, words};
 
 /// The status of a destination that a person switched off.
@@ -19,6 +20,8 @@ pub const RETIRED: &str = "retired";
 pub const NEEDS_ATTENTION: &str = "needs attention";
 /// The status of a destination whose jobs can start, although its query cannot run at present.
 const QUERY_FAILS: &str = "query fails";
+/// The status of a destination whose changed settings a host refuses.
+pub const REFUSED: &str = "refused";
 /// The released code for an unreachable destination. [`status_word`] translates it for people.
 const UNREACHABLE: &str = "paused";
 
@@ -35,7 +38,7 @@ pub struct DestinationSummary {
     pub destination: Uuid,
     pub partner: String,
     pub name: String,
-    /// `ready`, `query fails`, `disabled`, `retired`, `needs attention`, or `paused`, which means unreachable.
+    /// `ready`, `refused` (a change of its settings), `query fails`, `disabled`, `retired`, `needs attention`, or `paused`, which means unreachable.
     #[serde(rename = "stands")]
     pub status: String,
     pub why: Option<String>,
@@ -51,9 +54,9 @@ pub async fn list(
     with_retired: bool,
 ) -> Result<Vec<DestinationSummary>, OperationError> {
     let hidden = if with_retired { Vec::new() } else { store::retirements::retired(pool).await? };
-    let mut all = Vec::new();
+    let (mut all, refused) = (Vec::new(), RefusedChanges::read(pool).await?);
     for state in states_of_tenants(pool, tenants, within).await?.into_iter().filter(|one| !hidden.contains(&one.id)) {
-        all.push(summarize(pool, state).await?);
+        all.push(summarize(pool, state, &refused).await?);
     }
     Ok(all)
 }
@@ -81,10 +84,19 @@ pub(crate) async fn is_retired(pool: &Pool, destination: Uuid) -> Result<bool, S
     Ok(store::retirements::retired(pool).await?.contains(&destination))
 }
 
-pub(crate) async fn summarize(pool: &Pool, state: DestinationState) -> Result<DestinationSummary, StoreError> {
+pub(crate) async fn summarize(
+    pool: &Pool,
+    state: DestinationState,
+    refused: &RefusedChanges,
+) -> Result<DestinationSummary, StoreError> {
     let ((status, why), next) = (checked_status(pool, &state).await?, resumed_by(&state));
     let why = if state.enabled { why } else { disabled_by(pool, state.id).await? };
     let status = if !state.enabled && is_retired(pool, state.id).await? { RETIRED } else { status };
+    let (status, why) = match (refused.in_words(state.id).filter(|_| state.enabled), why) {
+        (None, why) => (status, why),
+        (Some(refusal), None) => (REFUSED, Some(refusal.to_owned())),
+        (Some(refusal), Some(why)) => (status, Some(format!("{refusal}; also, {why}"))),
+    };
     Ok(DestinationSummary {
         tenant: state.tenant,
         destination: state.id,

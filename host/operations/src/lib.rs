@@ -30,6 +30,7 @@ pub mod partners;
 pub mod plan;
 pub mod query_checker;
 pub mod recover;
+mod refused_changes;
 pub mod retirement;
 pub mod row_words;
 pub mod rows;

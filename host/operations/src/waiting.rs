@@ -12,6 +12,7 @@ use waybill_rules::job::status::Status;
 use waybill_rules::policy::{self, ClaimObstacles, Conditions, DestinationRules, EndedBy, WaitReason};
 use waybill_store::{self as store, Circumstances, PolicyFacts, Pool, StoreError, Timestamp};
 
+use crate::refused_changes::RefusedChanges;
 use crate::words::{at, bounded, stopped};
 
 /// The most characters that are quoted from a server.
@@ -53,7 +54,8 @@ pub(crate) fn first_sentence(waits: JobWaits) -> Option<String> {
 #[derive(Default)]
 pub(crate) struct WaitReader {
     destinations: HashMap<Uuid, Option<PolicyFacts>>,
-    broker_is_away: Option<bool>,
+    /// Whether the broker is away, and what the hosts refuse.
+    of_hosts: Option<(bool, RefusedChanges)>,
 }
 
 impl WaitReader {
@@ -61,11 +63,15 @@ impl WaitReader {
         let Some((conditions, obstacles)) = around.conditions.as_deref().zip(around.obstacles.as_deref()) else {
             return Ok(Vec::new());
         };
+        let (is_away, refused) = match &mut self.of_hosts {
+            Some(known) => known,
+            unread @ None => {
+                let hosts = store::hosts::list(pool).await?;
+                unread.insert((broker_is_away(&hosts), RefusedChanges::of(&hosts)))
+            }
+        };
         let obstacles = ClaimObstacles {
-            broker_is_away: match self.broker_is_away {
-                Some(known) => known,
-                None => *self.broker_is_away.insert(broker_is_away(pool).await?),
-            },
+            broker_is_away: *is_away,
             ahead_awaits_standing_order: ahead_awaits_standing_order(pool, conditions).await?,
             ..*obstacles
         };
@@ -77,6 +83,9 @@ impl WaitReader {
         let rules = DestinationRules::from_stored(&facts.rules).unwrap_or_default();
         let mut input = facts.policy_input(&rules);
         input.starts_in = job.not_before.and_then(|start| (start - conditions.now).try_into().ok()).unwrap_or_default();
+        if let Some(destination) = &mut input.destination {
+            destination.served = !refused.jobs_wait(job.destination);
+        }
         let told = |reason: WaitReason| {
             let wait = Wait {
                 code: reason.code().to_owned(),
@@ -95,6 +104,9 @@ fn in_short(reason: &WaitReason, conditions: &Conditions, destination: &str) -> 
     match reason {
         WaitReason::StartTime { left } => format!("It starts at {}.", at(conditions.now + *left)),
         WaitReason::Disabled => "Its destination is disabled.".to_owned(),
+        WaitReason::NotServed => {
+            format!("The changed settings of {destination} have an error. It waits until that is fixed in the bundle.")
+        }
         WaitReason::NeedsAttention { why } => {
             format!("Its destination needs attention: {}", stopped(&bounded(why, QUOTED)))
         }
@@ -113,7 +125,6 @@ fn in_short(reason: &WaitReason, conditions: &Conditions, destination: &str) -> 
         }
         WaitReason::Held
         | WaitReason::DestinationUnknown
-        | WaitReason::NotServed
         | WaitReason::Approval { .. }
         | WaitReason::OtherBundle
         | WaitReason::Pieces { .. }
@@ -146,8 +157,7 @@ async fn ahead_awaits_standing_order(pool: &Pool, conditions: &Conditions) -> Re
     Ok(!store::awaiting_standing_order(pool, &[job]).await?.is_empty())
 }
 
-async fn broker_is_away(pool: &Pool) -> Result<bool, StoreError> {
-    let hosts = store::hosts::list(pool).await?;
+fn broker_is_away(hosts: &[store::hosts::Host]) -> bool {
     let users: Vec<_> = hosts.iter().filter(|host| host.running && host.report.broker.is_some()).collect();
-    Ok(!users.is_empty() && users.iter().all(|host| host.report.broker_unreachable))
+    !users.is_empty() && users.iter().all(|host| host.report.broker_unreachable)
 }

@@ -145,7 +145,7 @@ async fn plg_02_each_broken_bundle_is_refused_with_one_sentence_and_the_others_a
             "digest",
             "partner.toml",
             manifest("digest", &format!("[builder]\nfile = 'builder.wasm'\nsha256 = '{}'\n", "0".repeat(64))).into(),
-            &["builder.wasm", "pins 0000", "raise `revision`"],
+            &["builder.wasm", "pins 0000", "pin the new one"],
         ),
         (
             "tenant",

@@ -218,16 +218,26 @@ impl Operation for ShowSetup {
         let for_operator = context.caller.grants.allow(AccessRole::Operator, Some(context.tenant));
         if let Some(served) = context.served(&self.destination) {
             let directory = context.partners.path.join(&served.bundle.directory);
-            return partners::setup(&served.destination, &directory, for_operator).await;
+            return partners::setup(
+                &context.pool,
+                &served.bundle.manifest,
+                &served.destination,
+                &directory,
+                for_operator,
+            )
+            .await;
         }
         let id = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
         let bundles = context.bundles().await?;
-        let mut all =
-            bundles.all.iter().filter(|bundle| bundle.problems.is_empty()).flat_map(|bundle| &bundle.destinations);
+        let found = bundles.all.iter().filter(|bundle| bundle.problems.is_empty()).find_map(|bundle| {
+            bundle
+                .manifest
+                .as_ref()
+                .zip(bundle.destinations.iter().find(|one| (one.id, one.tenant) == (id, context.tenant)))
+        });
         let text = "this host has no bundle for the destination, or refuses the one that it has";
-        let found = all.find(|one| (one.id, one.tenant) == (id, context.tenant));
-        let found = found.ok_or_else(|| OperationError::conflict("NoBundle", Message::new(text)))?;
-        partners::setup(found, &bundles.directory_of(found), for_operator).await
+        let (manifest, found) = found.ok_or_else(|| OperationError::conflict("NoBundle", Message::new(text)))?;
+        partners::setup(&context.pool, manifest, found, &bundles.directory_of(found), for_operator).await
     }
 }
 

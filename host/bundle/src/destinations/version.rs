@@ -31,7 +31,7 @@ const LONGEST_VALUE: usize = 120;
 /// The revision of `partner.toml` together with the destination's entry, and the shared components that it uses.
 #[derive(Debug, Clone, Default)]
 pub struct DestinationVersion {
-    /// Comments, layout and the version of this program do not change it.
+    /// The comments and layout of the entry do not change it, nor does the version of this program.
     pub digest: String,
     /// The digest of the queries and of the settings that choose among them.
     pub query_digest: String,
@@ -107,20 +107,36 @@ impl BundleFacts<'_> {
         Ok((!in_bundle.is_empty()).then(|| in_bundle.join(" ")))
     }
 
-    /// A shared component changes without a new revision, so the version has to cover it.
-    fn version_digest(&self, entry: &Value) -> serde_json::Result<String> {
+    /// The digests of the wanted components.
+    fn components(&self, is_wanted: fn(&ComponentFile) -> bool) -> Vec<Sha256> {
         let manifest = self.manifest;
         let reader = manifest.answers().iter().map(|answers| &answers.reader).zip(self.readers.iter().copied());
         let of_members =
             manifest.member_builders().into_iter().filter_map(|one| Some((one, *self.member_builders.get(&one.file)?)));
         let all = [(&manifest.builder, self.builder), (&manifest.destination, self.destination)];
         let all = all.into_iter().chain(reader).chain(of_members);
-        let components: Vec<_> = all.filter(|(one, _)| one.is_shared()).map(|(_, digest)| digest).collect();
-        if components.is_empty() {
-            canonical_digest(&(manifest.revision, entry))
-        } else {
-            canonical_digest(&(manifest.revision, entry, components))
+        all.filter(|(one, _)| is_wanted(one)).map(|(_, digest)| digest).collect()
+    }
+
+    /// What takes the place of a missing `revision`: a digest of `partner.toml`, its files and the bundle's own components.
+    fn derived_revision(&self) -> serde_json::Result<Option<String>> {
+        if self.manifest.is_numbered() {
+            return Ok(None);
         }
+        let digest = canonical_digest(&(&self.spellings, self.components(ComponentFile::is_in_bundle)))?;
+        Ok(Some(format!("{digest:.16}")))
+    }
+
+    /// A shared component changes without a new revision, so the version has to cover it. A derived revision comes
+    /// first, where the SQL function `revision_of` reads it.
+    fn version_digest(&self, entry: &Value) -> serde_json::Result<String> {
+        let (revision, components) = (self.manifest.revision, self.components(ComponentFile::is_shared));
+        let digest = if components.is_empty() {
+            canonical_digest(&(revision, entry))?
+        } else {
+            canonical_digest(&(revision, entry, components))?
+        };
+        Ok(self.derived_revision()?.into_iter().chain([digest]).collect::<Vec<_>>().join("-"))
     }
 }
 
@@ -141,6 +157,7 @@ impl DestinationVersion {
         let mut partner = serde_json::to_value(manifest)?;
         if let Some(partner) = partner.as_object_mut() {
             partner.remove("sha256");
+            partner.extend(shared.derived_revision()?.map(|digest| ("revision".to_owned(), digest.into())));
             for (index, terms) in manifest.answers().iter().enumerate() {
                 partner.insert(of_reader("answers", index), serde_json::to_value(terms)?);
             }

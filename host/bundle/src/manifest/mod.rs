@@ -6,6 +6,7 @@ mod acknowledgment;
 mod answer_names;
 mod api;
 pub(crate) mod component_file;
+mod final_name;
 pub(crate) mod limits;
 pub(crate) mod member_names;
 pub(crate) mod option_files;
@@ -13,6 +14,7 @@ mod patterns;
 pub(crate) mod pins;
 mod readers;
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -22,7 +24,6 @@ use waybill_rules::job::contract::{Acknowledgment, Contract};
 use waybill_rules::job::delivery_key::KeyPattern;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::names::{NamePattern, Parts};
-use waybill_rules::job::portable_name;
 
 use crate::document::{Document, DocumentError};
 use crate::manifest::component_file::answers::AnswerTerms;
@@ -40,7 +41,7 @@ pub const FILE: &str = "partner.toml";
 pub struct Manifest {
     /// The partner's name, for people and logs.
     pub partner: String,
-    /// Raised with every change; a higher one replaces a lower one.
+    /// A higher one replaces a lower one. It is 0 if `partner.toml` has none, and its contents then identify it.
     pub revision: u32,
     /// Set if the bundle has only this plugin. Such a bundle can be built and tested, but not served.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -101,7 +102,7 @@ pub struct NamePatterns {
 #[serde(deny_unknown_fields)]
 struct Written {
     partner: String,
-    revision: u32,
+    revision: Option<u32>,
     part: Option<Part>,
     #[serde(default)]
     builder: WrittenBuilder,
@@ -109,7 +110,8 @@ struct Written {
     destination: WrittenComponent,
     #[serde(default)]
     contract: Contract,
-    names: NamePatterns,
+    #[serde(default)]
+    names: WrittenNames,
     #[serde(default)]
     limits: Limits,
     #[serde(default)]
@@ -122,6 +124,15 @@ struct Written {
     #[serde(default)]
     answers: readers::WrittenReaders,
     api: Option<ApiTerms>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WrittenNames {
+    #[serde(rename = "final")]
+    final_name: Option<NamePattern>,
+    temporary: Option<NamePattern>,
+    key: Option<KeyPattern>,
 }
 
 /// The tables that may occur only once, each with a hint for the message if it is repeated.
@@ -171,9 +182,17 @@ impl Manifest {
         }
         let destination = written.destination.check(World::Destination, &["destination"], &document)?;
         let answers = written.answers.check(&document)?;
+        let names = NamePatterns {
+            final_name: match written.names.final_name {
+                Some(pattern) => pattern,
+                None => final_name::derive(&destination, &members, &written.options, &document)?,
+            },
+            temporary: written.names.temporary.unwrap_or_else(default_temporary),
+            key: written.names.key,
+        };
         let mut manifest = Self {
             partner: written.partner,
-            revision: written.revision,
+            revision: written.revision.unwrap_or_default(),
             part: written.part,
             builder,
             members,
@@ -182,7 +201,7 @@ impl Manifest {
             reads_all,
             destination,
             contract: written.contract,
-            names: written.names,
+            names,
             limits: written.limits,
             options: written.options,
             sha256: Sha256(sha2::Sha256::digest(text.as_bytes()).into()),
@@ -204,6 +223,16 @@ impl Manifest {
             return Err(document.fault(&["contract", key], what));
         }
         Ok(manifest)
+    }
+
+    /// True if `partner.toml` has a `revision`.
+    pub const fn is_numbered(&self) -> bool {
+        self.revision > 0
+    }
+
+    /// Compares its revision with one that the database has. Only two numbered revisions have an order.
+    pub fn compare_revision(&self, stored: i32) -> Option<Ordering> {
+        (self.is_numbered() && stored > 0).then(|| i64::from(self.revision).cmp(&stored.into()))
     }
 
     pub fn has(&self, part: Part) -> bool {
@@ -236,7 +265,7 @@ impl Manifest {
                 "the partner's name must have 1 to 64 characters out of a-z, 0-9 and `-`, because it is used in logs and metrics",
             ));
         }
-        if self.revision == 0 || i32::try_from(self.revision).is_err() {
+        if (self.revision == 0 && document.has(&["revision"])) || i32::try_from(self.revision).is_err() {
             return Err(document.fault(&["revision"], "the revision must start at 1 and be raised with every change"));
         }
         Ok(())
@@ -259,32 +288,6 @@ impl Manifest {
             "[limits] {name} is {asked}{default} but this host allows at most {most}: lower it, or have the operator raise {name} under [plugins.limits] in the host's configuration"
         );
         Err(document.fault(&path, what))
-    }
-
-    fn check_final(&self, document: &Document<'_>) -> Result<(), DocumentError> {
-        let final_name = &self.names.final_name;
-        let text = final_name.to_string();
-        if final_name.names_the_attempt() || text.contains("{final") {
-            let what = format!(
-                "the final name {text:?} may contain only {{key}} and `*`, because it must be the same for every attempt of a job"
-            );
-            return Err(document.fault(&["names", "final"], what));
-        }
-        let sample = final_name.example(Parts { key: "key", ..Parts::default() });
-        let unportable = portable_name::problem(&sample)
-            .filter(|_| !self.contract.any_names && waybill_rules::job::names::check_name(&sample).is_ok());
-        if let Some(why) = unportable {
-            return Err(document
-                .fault(&["names", "final"], format!("the final name {text:?} {why}; {}", portable_name::REMEDY)));
-        }
-        // If the name has a `*` for a date or number, cutoff 2 ensures that no name is used twice.
-        if !final_name.names_the_key() && !text.contains('*') && !self.contract.names_reused {
-            let what = format!(
-                "the final name {text:?} is the same for every delivery: add {{key}} to it, or `*` for a date or number, or set contract.names_reused if the partner agreed to reuse names"
-            );
-            return Err(document.fault(&["names", "final"], what));
-        }
-        Ok(())
     }
 
     /// Checks the other names, none of which may be mistaken for a final name.

@@ -74,7 +74,7 @@ impl SchedulesAndVersions {
             problem_at(
                 "hosts_disagree",
                 self.disagreements(false),
-                "These hosts deliver with their own bundle, and run only those schedules that are also in force. Give all hosts the same bundle. To keep an older revision, raise its `revision` above the database's.",
+                "These hosts deliver with their own bundle, and run only those schedules that are also in force. Give all hosts the same bundle. To go back to an older partner.toml, add a comment to it; if it has a `revision`, raise that above the database's.",
             ),
             note_at(
                 "hosts_keep_secrets_apart",
@@ -134,13 +134,13 @@ impl SchedulesAndVersions {
     fn disagreements(&self, only_references: bool) -> Vec<(Uuid, String)> {
         let in_words = |one: &Disagreement| {
             let Disagreement { host, destination_name: name, revision, highest_revision, .. } = one;
-            if revision < highest_revision {
+            if (1..*highest_revision).contains(revision) {
                 return format!(
                     "{name}: the host {host} has revision {revision}, and the database has revision {highest_revision}"
                 );
             }
             let difference = one.difference.as_deref().unwrap_or("the file is arranged differently");
-            format!("{name}: on the host {host}, compared with the destinations.toml in force: {difference}")
+            format!("{name}: on the host {host}, compared with the version in force: {difference}")
         };
         self.disagreements
             .iter()

@@ -44,10 +44,10 @@ pub(super) fn ruled(waits: &JobWaits, destination: &str) -> Option<String> {
         | WaitReason::StartTime { .. }
         | WaitReason::DestinationUnknown
         | WaitReason::Disabled
-        | WaitReason::NotServed
         | WaitReason::NeedsAttention { .. }
         | WaitReason::Unreachable { .. }
         | WaitReason::Probing => None,
+        WaitReason::NotServed => Some(wait.sentence.clone()),
         // A limit that applies now says nothing about a job that first waits for something else.
         WaitReason::AskedToWait { .. }
         | WaitReason::WindowClosed { .. }

@@ -111,7 +111,8 @@ impl Described {
             let _ = writeln!(text, "  {label:11}  {value}");
         };
         if let Some(manifest) = &self.manifest {
-            line("partner", &format!("{}, revision {}", manifest.partner, manifest.revision));
+            let revision = manifest.is_numbered().then(|| format!(", revision {}", manifest.revision));
+            line("partner", &format!("{}{}", manifest.partner, revision.unwrap_or_default()));
             let temporary = manifest.api().is_none().then(|| format!(", temporary {}", manifest.names.temporary));
             line("names", &format!("final {}{}", manifest.names.final_name, temporary.unwrap_or_default()));
             if let Some(key) = &manifest.names.key {

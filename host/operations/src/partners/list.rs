@@ -13,6 +13,7 @@ pub struct PartnerSummary {
     /// Null: a destination in the database that no bundle here has.
     pub bundle: Option<String>,
     pub partner: Option<String>,
+    /// 0 if `partner.toml` has none.
     pub revision: Option<i64>,
     pub destinations: Vec<DestinationStatus>,
     /// What is wrong with it, each one sentence.

@@ -5,12 +5,13 @@ use std::path::Path;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use waybill_bundle::MANIFEST_FILE;
+use waybill_bundle::{MANIFEST_FILE, Manifest, Protection};
 use waybill_plugin::Destination;
 use waybill_remote::{AccountKey, AccountKeyPurpose};
-use waybill_store::Timestamp;
+use waybill_store::{self as store, Pool, Timestamp};
 
 use crate::error::OperationError;
+use crate::message::Message;
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct DestinationSetup {
@@ -85,10 +86,18 @@ impl KeyFacts {
 
 /// `bundle` is the bundle's directory. Only an operator sees the queries, and the paths on this host.
 pub async fn setup(
+    pool: &Pool,
+    manifest: &Manifest,
     destination: &Destination,
     bundle: &Path,
     for_operator: bool,
 ) -> Result<DestinationSetup, OperationError> {
+    if !is_in_force(pool, manifest, destination).await? {
+        return Err(OperationError::conflict(
+            "NoBundle",
+            Message::new("the bundle on this host is not the one in force"),
+        ));
+    }
     let account = destination.account();
     let mut keys: Vec<_> = account.keys().await.into_iter().map(KeyFacts::from).collect();
     let own = destination.clone();
@@ -114,6 +123,18 @@ pub async fn setup(
         destinations_file: file(&destination.version().file),
         partner_file: file(MANIFEST_FILE),
     })
+}
+
+/// Hosts may keep their credentials in different places, so those are not compared.
+async fn is_in_force(pool: &Pool, manifest: &Manifest, destination: &Destination) -> Result<bool, OperationError> {
+    let state = store::destination_state(pool, destination.id).await?;
+    let terms = store::registered_terms(pool, destination.tenant, destination.id).await?;
+    let own = serde_json::to_value(destination.revision_digests(manifest))?;
+    Ok(state.zip(terms).is_some_and(|(state, terms)| {
+        store::differing_digests(&state.digests, &own).is_empty()
+            && state.digests.get("settings") == own.get("settings")
+            && Protection::from_stored(&terms.rules) == destination.protection(manifest)
+    }))
 }
 
 impl From<AccountKey> for KeyFacts {

@@ -73,6 +73,8 @@ fn in_words(
     if is_refused {
         let part = if destinations.iter().all(|(stands, _)| stands.is_refused()) { "" } else { "all destinations in " };
         text = format!("REFUSED: hosts do not serve {part}this version of the bundle.\n{text}");
+    } else if destinations.iter().any(|(stands, _)| stands.is_not_in_force()) {
+        text = format!("This version of the bundle is not in force.\n{text}");
     }
     for (stands, destination) in destinations {
         text += &format!("\n\ndestination {}  {}\n", stands.destination, stands.name);
@@ -85,7 +87,12 @@ fn in_words(
             ("status", format!("{}{why}", crate::destinations::status_word(&stands.how))),
             ("checked", stands.checked.clone()),
         ]);
-        lines.extend(stands.in_database.map(|revision| ("in database", format!("revision {revision}"))));
+        lines.extend(
+            stands
+                .in_database
+                .filter(|revision| *revision > 0)
+                .map(|revision| ("in database", format!("revision {revision}"))),
+        );
         lines.extend(stands.next_after(&why).map(|next| ("after a fix", next.clone())));
         for (label, value) in lines.into_iter().filter(|(_, value)| !value.is_empty()) {
             text += &format!("  {label:11}  {value}\n");

@@ -70,7 +70,8 @@ fn of(change: &Change<'_>) -> Vec<Difference> {
 /// Reports a revision below the database's. What follows from one depends on which hosts have it.
 pub(super) fn is_older(change: &Change<'_>, plan: &mut DestinationPlan) -> bool {
     let own = i64::from(change.new.bundle.manifest.revision);
-    let Some(known) = change.before.map(|known| i64::from(known.revision)).filter(|known| *known > own) else {
+    let Some(known) = change.before.map(|known| i64::from(known.revision)).filter(|known| (1..*known).contains(&own))
+    else {
         return false;
     };
     let sentence = format!(

@@ -1,5 +1,7 @@
 //! Renders a server check as text.
 
+use std::cmp::Ordering;
+
 use waybill_bundle::Manifest;
 use waybill_plugin::Destination;
 use waybill_remote::contradictions;
@@ -63,7 +65,7 @@ pub fn in_words(report: &CheckReport, destination: &Destination, manifest: &Mani
                 destination.id, destination.tenant
             ),
             count => format!(
-                "Contradicts: the contract promises more than the server does, in {}. Have the partner fix this, or correct partner.toml and raise `revision`. Then check again. To hold its jobs until then: waybill partner disable {} --tenant {} --reason WHY --as YOU",
+                "Contradicts: the contract promises more than the server does, in {}. Have the partner fix this, or correct partner.toml. Then check again. To hold its jobs until then: waybill partner disable {} --tenant {} --reason WHY --as YOU",
                 counted(count as u64, "point"),
                 destination.id, destination.tenant
             ),
@@ -73,7 +75,7 @@ pub fn in_words(report: &CheckReport, destination: &Destination, manifest: &Mani
             lines.extend(waits.map(|(waits, next)| format!("{waits}: {next}")));
         }
     }
-    if let Some(state) = state.filter(|state| i64::from(state.revision) != i64::from(manifest.revision)) {
+    if let Some(state) = state.filter(|state| manifest.compare_revision(state.revision).is_some_and(Ordering::is_ne)) {
         lines.push(format!(
             "This check used revision {} of the bundle, which is in this directory; the database has revision {}.",
             manifest.revision, state.revision

@@ -17,7 +17,7 @@ use std::time::Duration;
 use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
-use waybill_bundle::{DestinationEntry, DestinationVersion, Manifest, PrivateKey, SINGLE_QUERY_BUILDERS};
+use waybill_bundle::{DestinationEntry, DestinationVersion, Manifest, PrivateKey, Protection, SINGLE_QUERY_BUILDERS};
 use waybill_remote::Account;
 use waybill_rules::answers::AnswerRules;
 use waybill_rules::calendar::DestinationCalendar;
@@ -195,6 +195,16 @@ impl Destination {
     /// True if whoever may create a job can have bytes of their choice signed.
     pub fn signs_finished_files(&self) -> bool {
         self.signing_key.is_some() && self.rules.files != Some(false)
+    }
+
+    pub fn protection(&self, manifest: &Manifest) -> Protection {
+        let members = manifest.members().iter().filter(|member| member.options.contains_key("recipients"));
+        Protection {
+            encryption: self.encrypts(),
+            encrypted_members: members.map(|member| member.name.as_str().to_owned()).collect(),
+            signing: self.signing_key.is_some(),
+            approval: self.version.keeping.approval,
+        }
     }
 
     pub fn is_rehearsed(&self) -> bool {

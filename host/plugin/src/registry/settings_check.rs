@@ -1,5 +1,6 @@
 //! The last step of loading: asks the plugins which settings they read, and has them check those of each destination.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -61,6 +62,7 @@ async fn check_destination(
 ) -> Result<(), BundleFault> {
     let version = Some(destination.version());
     try_settings(bundle, destination).await.map_err(|(name, what)| texts.setting_fault(version, &name, what))?;
+    check_name(bundle, destination).map_err(|what| texts.setting_fault(version, "name", what))?;
     for (position, member) in bundle.manifest.members().iter().enumerate() {
         try_member(bundle, destination, member).await.map_err(|(name, what)| {
             if destination.setting(&name).is_some() && !member.options.contains_key(&name) {
@@ -71,6 +73,12 @@ async fn check_destination(
         })?;
     }
     Ok(())
+}
+
+/// Compares the setting `name` with the pattern of final names, if a file gets that name. It may return a warning.
+fn check_name(bundle: &Bundle, destination: &Destination) -> Result<Option<String>, String> {
+    let name = destination.setting("name").filter(|_| bundle.manifest.members().is_empty() || destination.zips());
+    name.map_or(Ok(None), |name| bundle.manifest.check_name_setting(name, destination.tenant))
 }
 
 fn about(member: &Member, what: &str) -> String {
@@ -143,7 +151,7 @@ impl Bundle {
         Some(&self.prepared.member_builders.get(&member.built()?.builder.file)?.declarations)
     }
 
-    /// A sentence for each plugin whose settings cannot be checked, or that should be built again.
+    /// A sentence for each plugin whose settings cannot be checked, or that should be built again, and for each doubtful name.
     pub fn warnings(&self) -> Vec<String> {
         let (declared, manifest) = (&self.prepared.declarations, &self.manifest);
         let of_members = self.prepared.member_builders.iter().filter(|(file, _)| **file != manifest.builder.file);
@@ -155,6 +163,7 @@ impl Bundle {
         .filter(|(_, declared)| declared.is_none())
         .map(|(file, _)| format!("{file} does not declare its settings, so a misspelt one goes unnoticed; plugins for the interface 0.3.0 can"))
         .chain(self.prepared.warnings.iter().cloned())
+        .chain(self.destinations.iter().filter_map(|one| check_name(self, one).ok()?).collect::<BTreeSet<_>>())
         .collect()
     }
 }

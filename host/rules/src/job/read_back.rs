@@ -16,7 +16,8 @@ pub const NOT_SEEN_AFTER_READ: &str = super::evidence_codes::NOT_SEEN_AFTER_READ
 pub const VANISHED: &str = "a file vanished when Waybill read it back";
 
 /// The setting that serves a server which removes files once they are read.
-pub const REMEDY: &str = "set `read_back_mib = 0` under [limits] in partner.toml, agree on another proof such as `publishes_whole`, and raise `revision`";
+pub const REMEDY: &str =
+    "set `read_back_mib = 0` under [limits] in partner.toml, and agree on another proof such as `publishes_whole`";
 
 impl Listing {
     /// True if the host read the file, and the next observation failed or did not show it.

@@ -163,6 +163,7 @@ impl DestinationRules {
             table.remove("answers");
             table.remove("calendar");
             table.remove("keeping");
+            table.remove("protection");
             table.remove("rows");
             table.remove("counting");
         }

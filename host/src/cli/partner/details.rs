@@ -82,6 +82,7 @@ fn in_words(
     } else {
         fact("Server", &profile.server);
         fact("File name", &profile.final_name);
+        fact("Protection", &profile.protection_in_words());
     }
     for (name, keyed) in &profile.keyed_queries {
         fact(
@@ -117,7 +118,7 @@ fn in_words(
         Ok(setup) => fact(
             "To change it",
             &format!(
-                "{} has the server, keys, queries and schedules{}.\n{} has the contract, format and names; raise its revision, now {}.",
+                "{} has the server, keys, queries and schedules{}.\n{} has the contract, format and names{}.",
                 setup.destinations_file,
                 if setup.destinations_file.ends_with("destinations.toml") {
                     ""
@@ -125,7 +126,11 @@ fn in_words(
                     ", except those that the bundle's destinations.toml shares"
                 },
                 setup.partner_file,
-                profile.revision
+                if profile.revision == 0 {
+                    String::new()
+                } else {
+                    format!("; raise its revision, now {}", profile.revision)
+                }
             ),
         ),
         Err(why) => fact("Not shown", &format!("The folder, keys and queries, because {why}.")),

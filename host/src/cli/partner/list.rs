@@ -1,9 +1,10 @@
 //! `waybill partner list`: the bundles in the partners directory, and the destinations in the database that none of them has.
 
-use comfy_table::Table;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
+use comfy_table::{ColumnConstraint, Table};
 use waybill_api::requests::partners;
 use waybill_operations::RefusalKind;
+use waybill_operations::bundles::DestinationStatus;
 use waybill_operations::partners::PartnerSummary;
 
 use crate::cli::arguments::Tenant;
@@ -55,9 +56,11 @@ fn told(bundles: &[PartnerSummary], directory: &str) -> String {
         "server check",
     ]);
     let (mut below, mut is_shortened) = (Vec::new(), false);
-    for listed in bundles {
+    let mut bundles: Vec<_> = bundles.iter().collect();
+    bundles.sort_by_key(|one| one.problems.is_empty() && !one.destinations.iter().any(DestinationStatus::is_refused));
+    for listed in &bundles {
         let bundle = listed.bundle.as_deref().unwrap_or("none");
-        let revision = listed.revision.map_or_else(String::new, |revision| revision.to_string());
+        let revision = revision_in_force(listed).map_or_else(String::new, |revision| revision.to_string());
         for one in &listed.destinations {
             let status = waybill_operations::destinations::status_word(&one.how);
             let whole = one.why.as_ref().map_or_else(|| status.to_owned(), |why| format!("{status}: {why}"));
@@ -79,10 +82,20 @@ fn told(bundles: &[PartnerSummary], directory: &str) -> String {
             below.push(format!("{bundle}: {told}"));
         }
     }
+    if let Some(revisions) = table.column_mut(1).filter(|_| bundles.iter().all(|one| revision_in_force(one).is_none()))
+    {
+        revisions.set_constraint(ColumnConstraint::Hidden);
+    }
     if is_shortened {
         below.push("Texts ending in … are complete in `waybill partner show BUNDLE` and with --json.".to_owned());
     }
     format!("{table}\n{}", below.join("\n"))
+}
+
+/// A bundle that no host has served yet shows its own.
+fn revision_in_force(listed: &PartnerSummary) -> Option<i64> {
+    let in_database = listed.destinations.iter().filter_map(|one| one.in_database).max();
+    in_database.map(i64::from).or(listed.revision).filter(|revision| *revision > 0)
 }
 
 /// Characters of a reason in the table, which has five more columns.

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use waybill_api::requests::partners::ShowPartner;
+use waybill_operations::bundles::DestinationStatus;
 use waybill_rules::job::status::Role;
 
 use super::details;
@@ -34,8 +35,24 @@ impl Show {
         if let Some((document, (facts, _))) = document.as_object_mut().zip(destination.as_ref()) {
             document.insert("destination".to_owned(), facts.clone());
         }
-        let texts = [destination.as_ref().map(|(_, text)| text.as_str()), bundle.as_ref().map(|one| one.text.as_str())];
+        let changes = bundle.iter().flat_map(|bundle| &bundle.destinations).filter_map(|one| change(&one.stands));
+        let changes = changes.reduce(|all, next| format!("{all}\n{next}"));
+        let texts = [
+            changes.as_deref(),
+            destination.as_ref().map(|(_, text)| text.as_str()),
+            bundle.as_ref().map(|one| one.text.as_str()),
+        ];
         output.answer(&document, || texts.into_iter().flatten().collect::<Vec<_>>().join("\n\n"))?;
         Ok(if bundle.is_some_and(|bundle| bundle.refused) { Ended::Refused } else { Ended::Done })
     }
+}
+
+/// Says why the bundle's version of a destination is not in force.
+fn change(status: &DestinationStatus) -> Option<String> {
+    let why = status.why.as_ref().filter(|_| status.is_not_in_force())?;
+    Some(format!(
+        "A change of {} is {}: {why}",
+        status.name,
+        if status.is_refused() { "refused" } else { "not in force" }
+    ))
 }

@@ -3,7 +3,8 @@
 //! Every host that serves a destination does this when it loads the bundle. The higher revision of the manifest wins.
 //! Under an equal revision, the operator's part (address, settings, queries, rules) is replaced if `versions` lets it
 //! take effect. The partner's part (manifest, components, contract) must then be unchanged, or one revision would mean
-//! two things. Whether the destination is disabled, is unreachable or needs attention is not touched.
+//! two things. Whether the destination is disabled, is unreachable or needs attention is not touched. If either
+//! manifest has no revision, `versions` alone decides.
 //!
 //! Destinations that are written together may swap names. Another destination gives its name up if it is disabled and
 //! has no open job, and is then called by its old name and its id. So a removed bundle does not block its successor's
@@ -28,7 +29,7 @@ pub struct JoinedDestination {
     /// The operator's name for it.
     pub name: String,
     pub partner: String,
-    /// Revision of the manifest, from 1.
+    /// Revision of the manifest, or 0 if it has none.
     pub revision: i32,
     pub manifest: serde_json::Value,
     pub contract: serde_json::Value,
@@ -212,6 +213,7 @@ async fn upsert_destination(
          WHERE destination.tenant_id = excluded.tenant_id
            AND destination.partner = excluded.partner
            AND (destination.revision < excluded.revision
+                OR excluded.revision = 0
                 OR (destination.revision = excluded.revision
                     AND destination.digests - $11::text[] - 'manifest' = excluded.digests - $11::text[] - 'manifest'
                     AND (destination.digests -> 'manifest' IS NOT DISTINCT FROM excluded.digests -> 'manifest'
@@ -264,6 +266,8 @@ async fn compare_with_row(connection: &mut Connection, joined: &JoinedDestinatio
     .map_err(|error| StoreError::sort(ACT, error))?;
     Ok(if !row.same {
         JoinOutcome::Foreign
+    } else if row.revision == 0 || joined.revision == 0 {
+        JoinOutcome::Joined
     } else if row.revision == joined.revision {
         let differ = differing_digests(&row.digests, &joined.digests);
         if differ.is_empty() { JoinOutcome::Joined } else { JoinOutcome::SameRevision { differ } }

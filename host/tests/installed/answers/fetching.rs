@@ -34,7 +34,6 @@ async fn ans_03_nothing_of_an_unreadable_answer_counts_until_the_bundle_can_read
     // The stored copy is read, so the partner need not keep the file.
     assert!(acme.server.collect("/out/late.csv"));
     acme.edit(MANIFEST, "every_seconds = 1", "every_seconds = 1\nrefused = ['bounced']");
-    acme.edit(MANIFEST, "revision = 1", "revision = 2");
     acme.tells("pay", "1 of 2 accepted").await?;
     acme.ok("waybill answer list --needs-person").omits(&["late.csv"]);
     acme.ok(&format!("waybill answer download {id} --output copy"));

@@ -26,7 +26,6 @@ async fn a_line_finds_its_row_in_a_part_past_withheld_and_bad_rows_but_not_past_
     let acme = partner("row_numbers = 'line'\nencoding = 'iso-8859-1'").await?;
     acme.edit(DESTINATIONS, "id, amount", "id, chr(CASE id WHEN 3 THEN 26085 WHEN 7 THEN 10 ELSE 97 END) AS name");
     acme.edit(DESTINATIONS, "row_key =", "bad_rows = 'hold'\nrow_key =");
-    acme.edit(MANIFEST, "final = \"{key}.csv\"", "final = '*'");
     let member = "[[member]]\nname = '{key}-{part}.csv'\nquery = 'rows'\nsplit = { rows = 3 }";
     read_answers(&acme, READER, &format!("{BY_FILE}\nline_column = 'line'\n{member}"))?;
     let _host = acme.host().await?;
@@ -51,7 +50,6 @@ async fn a_line_finds_its_row_in_a_part_past_withheld_and_bad_rows_but_not_past_
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_position_finds_its_row_in_a_piece_only_from_a_list_of_the_right_length() -> anyhow::Result<()> {
     let acme = partner("row_numbers = 'position'").await?;
-    acme.edit(MANIFEST, "final = \"{key}.csv\"", "final = '*'");
     let member = "[[member]]\nname = '{key}.csv'\nquery = 'rows'\npieces = { rows = 5 }";
     read_answers(
         &acme,

@@ -45,10 +45,11 @@ pub(super) async fn answer(acme: &SftpPartner, name: &str, content: impl Into<Ve
 
 /// Edits the manifest under a running host, which has read the kept answers again when this returns.
 async fn revise(acme: &SftpPartner, old: &str, new: &str) -> anyhow::Result<()> {
-    let (manifest, revision) = (acme.read(MANIFEST)?, acme.count("destination_versions") + 1);
-    assert!(manifest.contains(old), "{manifest}");
-    let raised = manifest.replace(&format!("revision = {}", revision - 1), &format!("revision = {revision}"));
-    std::fs::write(acme.path(MANIFEST), raised.replace(old, new))?;
-    let state = "SELECT 'revision', revision, (SELECT count(rereads) FROM answers) FROM destinations";
-    acme.until(&format!("psql $DB -Atc \"{state}\""), &format!("revision|{revision}|0")).await.map(drop)
+    let before = acme.ok("psql $DB -Atc \"SELECT digests ->> 'manifest' FROM destinations\"").stdout;
+    acme.edit(MANIFEST, old, new);
+    let state = format!(
+        "SELECT 'unread', (SELECT count(rereads) FROM answers) FROM destinations WHERE digests ->> 'manifest' <> '{}'",
+        before.trim()
+    );
+    acme.until(&format!("psql $DB -Atc \"{state}\""), "unread|0").await.map(drop)
 }

@@ -35,7 +35,7 @@ async fn an_added_reader_gets_what_the_first_could_not_read_and_awaits_its_own_a
     acme.run("waybill job answers pay").says(0, &["2 of 2 accepted"]);
 
     let second = "[[answers]]\nbuiltin = 'x12'\nname = 'out/*'\nperiod_seconds = 1\noptions.advice = 'rows'\n";
-    let manifest = acme.read(MANIFEST)?.replace("[answers]", "[[answers]]").replace("revision = 1", "revision = 2");
+    let manifest = acme.read(MANIFEST)?.replace("[answers]", "[[answers]]");
     acme.ok("cp -a partners new");
     std::fs::write(acme.path("new/acme/partner.toml"), manifest + second)?;
     acme.run("waybill config plan new").says(0, &["answers[2].period_seconds", "would be tried again"]);
@@ -53,7 +53,6 @@ async fn an_added_reader_gets_what_the_first_could_not_read_and_awaits_its_own_a
 
     // A reader whose pattern is corrected keeps the answers that it has had.
     acme.edit(MANIFEST, "'out/*'\nperiod_seconds = 1", "'out/5*'\nperiod_seconds = 1");
-    acme.edit(MANIFEST, "revision = 2", "revision = 3");
     acme.until("waybill partner show acme", "out/5*").await?;
     acme.run("waybill doctor").omits(&["answer_overdue"]);
     Ok(())
@@ -102,7 +101,7 @@ async fn silence_counts_only_where_a_refusal_would_have_been_seen() -> anyhow::R
     assert_eq!(ids(&acme, "again"), [2]);
 
     let longer = acme.read(MANIFEST)?.replace("period_seconds = 1\n", "period_seconds = 9000\n");
-    std::fs::write(acme.path(MANIFEST), longer.replace("revision = 1", "revision = 2"))?;
+    std::fs::write(acme.path(MANIFEST), longer)?;
     acme.tells("pay", "1 of 2 refused so far").await?;
     Ok(())
 }

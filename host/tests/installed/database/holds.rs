@@ -17,7 +17,6 @@ fn in_seconds(acme: &SftpPartner, seconds: i32) -> String {
 
 /// Names the files `S001.csv` and so on.
 fn name_by_number(acme: &SftpPartner) {
-    acme.edit("partners/acme/partner.toml", "final = \"{key}", "final = \"S*");
     acme.edit("partners/acme/partner.toml", "name = \"{key}", "name = \"S{serial:3}");
 }
 

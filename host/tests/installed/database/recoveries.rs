@@ -13,7 +13,6 @@ const RULES: &str = "serial = { first = 1 }\n[[destination.schedule]]\nname = 'y
 async fn bank() -> anyhow::Result<SftpPartner> {
     wait::clear_of_new_year().await;
     let acme = payments(&[KEEPS], "once", RULES).await?;
-    acme.edit("partners/acme/partner.toml", "final = \"{key}.csv\"", "final = \"*.csv\"");
     acme.edit("partners/acme/partner.toml", "{key}.csv", "{serial}.csv");
     acme.edit("partners/acme/destinations.toml", "row_key =", "amount = 'amount'\nrow_key =");
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*'\nunnamed_rows = 'accepted'", BY_FILE).map(|()| acme)
@@ -23,7 +22,6 @@ async fn bank() -> anyhow::Result<SftpPartner> {
 async fn partner_of_sets() -> anyhow::Result<SftpPartner> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let members = [1, 2, 3, 4].map(|place| format!("[[member]]\nname = '{{key}}{place}.csv'\nquery = 'rows'\n"));
-    acme.edit("partners/acme/partner.toml", "final = \"{key}.csv\"", "final = '*.csv'");
     acme.edit("partners/acme/partner.toml", "[options]", &format!("{}[options]", members.concat()));
     Ok(acme)
 }
@@ -65,7 +63,10 @@ async fn three_commands_bring_back_files_rows_numbers_runs_and_refusals_that_the
     run_with(&acme, 4).await?;
     add(&acme, 5);
     run_with(&acme, 6).await?;
+    // No journal has this answer, and it must still come before the refusal when both are fetched again.
+    answer(&acme, "at-first", "file,row,result,reason\n3.csv,5,accepted,\n").await?;
     answer(&acme, "three", "file,row,result,reason\n3.csv,5,refused,closed account\n").await?;
+    acme.until("cat data/journal-*/*.jsonl", "refusing_answer").await?;
     host.stop();
     assert!(["/1.csv", "/2.csv", "/3.csv"].iter().all(|name| acme.server.collect(name)));
 

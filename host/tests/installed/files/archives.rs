@@ -64,7 +64,6 @@ async fn with_a_zip_password_nothing_leaves_in_clear_text_and_the_password_is_ne
     host.stop();
 
     acme.edit(MANIFEST, "[options]", "[options]\ncompress = 'zip'\nzip_entry = '{name}.csv'");
-    acme.edit(MANIFEST, "revision = 1", "revision = 2");
     acme.edit("partners/acme/tests/first.toml", "K-1.csv", "K-1.zip");
     acme.ok("waybill plugin test partners/acme --fault plain");
     acme.run("waybill partner check acme").says(4, &["for the ZIP archive", "it is empty"]);
@@ -87,7 +86,6 @@ async fn with_a_zip_password_nothing_leaves_in_clear_text_and_the_password_is_ne
 
     seal(&acme);
     acme.edit(MANIFEST, "{key}.zip", "{key}.zip.pgp");
-    acme.edit(MANIFEST, "revision = 2", "revision = 3");
     let _host = acme.serve(&["acme"]).await?;
     acme.delivered("b --file file").await?;
     fetch(&acme, "/b.zip.pgp")?;

@@ -171,6 +171,7 @@ async fn a_changed_template_is_a_new_revision_and_changed_line_ends_are_not() ->
     let host = acme.host().await?;
     acme.delivered("a").await?;
     assert_eq!(acme.server.read("/a.csv").unwrap(), b"2\n");
+    assert_eq!(acme.count("destination_versions"), 1);
     acme.ok("echo more >>partners/acme/a.j2");
-    host.logs("raise `revision`").await
+    host.logs("partner.toml.revision changed").await
 }

@@ -12,7 +12,7 @@ const DESTINATIONS: &str = "partners/acme/destinations.toml";
 
 /// Gives `acme` these members, and these queries beside its query `rows`.
 fn make_set(acme: &Installation, members: &str, queries: &[(&str, &str)]) -> anyhow::Result<()> {
-    let manifest = acme.read(MANIFEST)?.replace("final = \"{key}.csv\"", "final = \"*\"");
+    let manifest = acme.read(MANIFEST)?;
     std::fs::write(acme.path(MANIFEST), format!("{manifest}\n{members}\n"))?;
     let mut destinations = acme.read(DESTINATIONS)?;
     for (name, sql) in queries {

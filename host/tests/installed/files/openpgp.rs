@@ -179,14 +179,12 @@ async fn after_a_rotation_the_usable_key_is_taken_and_the_other_is_named() -> an
 
     // Another owner's key is no successor: the bank could not read its files.
     acme.ok("cat ended.asc archive.asc >partners/acme/bank.asc");
-    acme.edit("partners/acme/partner.toml", "revision = 1", "revision = 2");
     acme.run("waybill partner check acme").says(4, &["expired on 2020-12-31", "holds 2 keys"]);
     let host = acme.serve(&["acme"]).await?;
     acme.until("waybill doctor", "an OpenPGP key of acme ended at 2020-12-31").await?;
     host.stop();
 
     acme.ok("echo no key >our.key; cp archive.asc partners/acme/bank.asc");
-    acme.edit("partners/acme/partner.toml", "revision = 2", "revision = 3");
     let _host = acme.serve(&["acme"]).await?;
     let doctor = acme.until("waybill doctor", "cannot be used: the signing").await?;
     assert!(!doctor.said.contains("ends at"), "{}", doctor.said);

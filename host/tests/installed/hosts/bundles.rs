@@ -11,6 +11,7 @@ async fn a_bundle_that_was_read_half_copied_does_not_go_on_delivering() -> anyho
     let (manifest, plugins) = ("partners/acme/partner.toml", repository().join("target/plugins"));
     let copy = |plugin: &str| std::fs::copy(plugins.join(plugin), acme.path("partners/acme/builder.wasm"));
     acme.edit(manifest, "builtin = \"csv\"", "file = 'builder.wasm'");
+    acme.ok("sed -i '1i revision = 1' partners/acme/partner.toml");
     copy("csv-builder.wasm")?;
     let host = acme.host().await?;
     copy("json-lines-builder.wasm")?;
@@ -29,9 +30,8 @@ async fn a_host_that_starts_waits_for_a_bundle_that_is_being_edited() -> anyhow:
     // With the plugins in the cache, nothing but the edits holds it back.
     acme.host().await?.stop();
     acme.edit("waybill.toml", "plugins = { every_seconds = 1 }", "plugins = { every_seconds = 2 }");
-    acme.edit("partners/acme/partner.toml", "revision = 1", "revision = 2");
     let edit = async || loop {
-        acme.edit("partners/acme/partner.toml", "revision = 2", "revision = 2 ");
+        acme.edit("partners/acme/partner.toml", "[options]", "[options] ");
         tokio::time::sleep(Duration::from_millis(400)).await;
     };
     let host = acme.start("exec waybill serve")?;
@@ -52,7 +52,6 @@ async fn of_two_bundles_with_one_name_the_known_one_wins_after_a_restart() -> an
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.ok("cp -r partners/acme old");
     acme.edit("old/partner.toml", "{key}.csv", "old-{key}.csv");
-    acme.edit("partners/acme/partner.toml", "revision = 1", "revision = 2");
     acme.host().await?.stop();
     acme.ok("mv old partners/Acme");
     acme.run("waybill partner show Acme").says(4, &[]);

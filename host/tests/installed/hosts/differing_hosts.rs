@@ -3,6 +3,7 @@
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{Process, SftpPartner};
 
+use crate::files::openpgp::gpg;
 use crate::schedules::periods::{BY_PERIOD, DESTINATIONS, OFTEN, assert_one_chain, files, more_files};
 
 const DIFFERS: &str = "differs from the one in force";
@@ -60,6 +61,53 @@ async fn a_host_that_starts_with_an_older_file_takes_nothing_away_but_an_edit_do
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn neither_an_error_nor_an_outdated_copy_undoes_encryption_but_an_edit_does() -> anyhow::Result<()> {
+    const MANIFEST: &str = "partners/acme/partner.toml";
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    let in_force = || acme.ok("waybill partner show acme --json").json()["destination"]["protection"].to_string();
+    gpg(&acme, "key bank future-default default never; gpg -a --export >bank.asc");
+    acme.ok(&format!("cp -r partners old; sed -i '1i revision = 3' {MANIFEST}; cp -r partners numbered"));
+    let current = acme.host().await?;
+    acme.edit(MANIFEST, "revision = 3\n", "");
+    current.logs("partner.toml.revision changed from 3").await?;
+
+    acme.edit(MANIFEST, "[names]", "[names]\nfinal = '{key}.txt'");
+    acme.until("waybill destination list", "still sent").await?.says(0, &["refused"]);
+    acme.run("waybill config check").says(4, &["does not match the pattern"]);
+    acme.edit(MANIFEST, "[names]\nfinal = '{key}.txt'", "[files]\nrecipients = 'bank.asc'\n[names]");
+    current.logs("jobs wait, because the change asks for encryption").await?;
+    let job = acme.create("a");
+    acme.tells(&job, "until that is fixed in the bundle").await?;
+    let shown = acme.run("waybill partner show acme").says(4, &["its jobs wait", "no encryption"]);
+    assert!(shown.stdout.starts_with("A change of acme is refused"), "{}", shown.stdout);
+    acme.edit(MANIFEST, "{key}.csv", "{key}.csv.pgp");
+    acme.ok("cp bank.asc partners/acme/");
+    acme.becomes(&job, "Completed").await?;
+    current.stop();
+
+    // Each copy runs alone, and one has its destinations.toml edited.
+    let numbered = acme.start("WAYBILL_PARTNERS=numbered exec waybill serve")?;
+    numbered.logs(DIFFERS).await?;
+    numbered.stop();
+    let (outdated, job) = (outdated_host(&acme).await?, acme.create("b"));
+    acme.edit("old/acme/destinations.toml", "scope = []", "scope = ['new']");
+    outdated.logs("the changed bundle is served").await?;
+    assert_eq!(in_force(), r#"["encryption"]"#);
+    outdated.stop();
+    let current = acme.serve(&["acme"]).await?;
+    acme.becomes(&job, "Completed").await?;
+    assert!(acme.server.read("/a.csv.pgp").is_some() && acme.server.read("/b.csv.pgp").is_some());
+    current.stop();
+
+    // Going back is deliberate in a directory that had the version in force, with or without a running host.
+    acme.ok(&format!("cp {MANIFEST} encrypted.toml; cp old/acme/partner.toml {MANIFEST}"));
+    let current = acme.serve(&["acme"]).await?;
+    assert_eq!(in_force(), "[]");
+    acme.ok(&format!("cp encrypted.toml {MANIFEST}"));
+    current.logs("partner.toml.options.recipients added").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_schedule_that_a_failover_lost_is_registered_again_and_waits() -> anyhow::Result<()> {
     let (acme, postgres) = SftpPartner::with_postgres(&[KEEPS]).await?;
     let host = acme.serve(&["acme"]).await?;
@@ -77,6 +125,7 @@ async fn a_schedule_that_a_failover_lost_is_registered_again_and_waits() -> anyh
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn sch_03_a_scheduled_job_never_runs_with_the_query_of_a_revision_that_was_put_back() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.ok("sed -i '1i revision = 1' partners/acme/partner.toml");
     acme.ok("cp -r partners old");
     acme.edit("partners/acme/partner.toml", "revision = 1", "revision = 2");
     acme.set_query(&format!("{BY_PERIOD}, 1 / 0 AS broken"));
@@ -141,7 +190,7 @@ async fn the_audit_says_what_changed_in_a_bundle_and_has_no_secret() -> anyhow::
     }
     std::fs::write(acme.path(DESTINATIONS), text)?;
     host.logs(IN_FORCE).await?;
-    acme.ok(r#"sed -i 's/revision = 1/revision = 2/; s/"csv"/"json-lines"/' partners/acme/partner.toml"#);
+    acme.ok(r#"sed -i 's/"csv"/"json-lines"/' partners/acme/partner.toml"#);
     host.logs("partner.toml.revision changed").await?;
     acme.ok("rm -r partners/acme");
     acme.until("waybill audit --target acme", "destination.withdraw").await?;

@@ -16,6 +16,7 @@ fn plan(acme: &SftpPartner, edit: &str, options: &str) -> CommandOutput {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_plan_changes_nothing_and_the_host_then_does_what_it_said() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "changes", "").await?;
+    acme.ok("sed -i '1i revision = 1' partners/acme/partner.toml");
     plan(&acme, "", "--fail-on change").says(4, &["+ acme would be added", "2 rows"]);
     assert_eq!(acme.count("destinations"), 0);
     let _host = acme.host().await?;

@@ -99,7 +99,8 @@ async fn con_01_a_payment_file_is_approved_by_a_second_person_deleted_and_sent_a
     assert_eq!((api_host.server.read("/pay.csv"), api_host.publishes("pay")), (Some(first), 2));
     api_host.run("waybill job show pay/resend-1").says(0, &[&format!("SHA-256 {checksum}"), "resends       job"]);
     api_host.admin.get("/v1/events?cursor=start").is(200, &["\"resends\":\""]);
-    assert_eq!(api_host.count("audit WHERE action IN ('job.preview', 'job.download')"), 2);
+    // These are two clicks, and three visits to a file that waits. A page's refreshes read no rows.
+    assert_eq!(api_host.count("audit WHERE action IN ('job.preview', 'job.download')"), 5);
     Ok(())
 }
 
@@ -108,7 +109,6 @@ async fn a_set_is_seen_approved_downloaded_and_removed_as_a_whole() -> anyhow::R
     let (acme, manifest) = (SftpPartner::new(&[KEEPS]).await?, "partners/acme/partner.toml");
     acme.rule("acme", "approval = true\nkeep_files = '1d'");
     let members = "[[member]]\nname = 'rows-{key}.csv'\nquery = 'rows'\n[[member]]\nname = 'list-{key}.txt'\nlist = { line = '{name}' }";
-    acme.edit(manifest, "final = \"{key}.csv\"", "final = '*'");
     std::fs::write(acme.path(manifest), format!("{}\n{members}\n", acme.read(manifest)?))?;
     let api_host = ApiHost::of(acme, "").await?;
     let bob = api_host.client("bob --role approver");

@@ -48,7 +48,10 @@ fn files_of_a_bundle() -> anyhow::Result<()> {
             "sed -i \"s/^tenant_name = .*/tenant_name = '$(x 65)'/\" destinations.toml",
             "`tenant_name` must have 1 to 64 characters",
         ),
-        ("sed -i \"s/^final = .*/final = '$(x 1020){key}'/\" partner.toml", "a pattern can have at most 1024 bytes"),
+        (
+            "sed -i \"s/^temporary = .*/final = '$(x 1020){key}'/\" partner.toml",
+            "a pattern can have at most 1024 bytes",
+        ),
         ("sed -i \"s/^temporary = ./&$(printf {final}%.0s {1..9})/\" partner.toml", "eight placeholders"),
         (
             "seq -f '[[contract.auxiliary]]@name = \"{final}.%g\"' 65 | tr @ '\n' >>partner.toml",
@@ -56,7 +59,7 @@ fn files_of_a_bundle() -> anyhow::Result<()> {
         ),
         ("x 1048576 >t.j2; (echo [files]; seq -f 'f%g = \"t.j2\"' 4) >>partner.toml", "[files] can have at most 4 MiB"),
         ("sed -i \"s/^partner = .*/partner = '$(x 65)'/\" partner.toml", "the partner's name must have 1 to 64"),
-        (r#"sed -i '/^final = /a key = "\\\\w{256}"' partner.toml"#, "this expression is too large"),
+        (r#"sed -i '/^temporary = /a key = "\\\\w{256}"' partner.toml"#, "this expression is too large"),
         (
             "echo \"[[destination.schedule]]\nname = '$(x 41)'\ncron = '0 6 * * *'\" >>destinations.toml",
             "a schedule's name has 1 to 40",

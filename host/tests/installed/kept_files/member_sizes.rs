@@ -13,7 +13,6 @@ async fn with_set(contract: &str) -> anyhow::Result<SftpPartner> {
     let acme = SftpPartner::new(&[KEEPS, contract]).await?;
     sql(&acme, "CREATE TABLE few AS SELECT generate_series(1, 2) AS id");
     acme.set_query("SELECT id FROM few");
-    acme.edit(MANIFEST, "final = \"{key}.csv\"", "final = '*'");
     let members = "\n[[member]]\nname = 'few.csv'\nquery = 'rows'\n[[member]]\nname = 'many.csv'\nquery = 'many'\n";
     let query =
         "\n[destination.queries.many]\nsql = 'SELECT generate_series(1, 100) AS id'\nurl_env = 'DB'\nall_rows = true\n";
@@ -62,7 +61,6 @@ async fn a_halved_member_of_an_archive_waits_although_the_set_has_hardly_shrunk(
     acme.ok("waybill job give-up tuesday --reason small");
     host.stop();
     acme.edit(MANIFEST, "few.csv", "some.csv");
-    acme.edit(MANIFEST, "revision = 1", "revision = 2");
     let _host = acme.serve(&["acme"]).await?;
     acme.tells(&acme.create("wednesday"), "delivered last, as few.csv").await?;
     assert_eq!(acme.server.names_in("/"), ["monday.zip"]);

@@ -22,7 +22,7 @@ pub(crate) async fn with_members(rules: &str) -> anyhow::Result<SftpPartner> {
 }
 
 fn set_members(acme: &SftpPartner, members: &str) {
-    acme.ok("sed -i 's/^final = .*/final = \"*.csv\"/; /^name = /d' partners/acme/partner.toml");
+    acme.ok("sed -i '/^name = /d' partners/acme/partner.toml");
     acme.edit("partners/acme/partner.toml", "[options]", &format!("{members}\n[options]"));
 }
 

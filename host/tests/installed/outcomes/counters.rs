@@ -10,7 +10,6 @@ const DESTINATIONS: &str = "partners/acme/destinations.toml";
 async fn numbered(name: &str, serial: &str) -> anyhow::Result<SftpPartner> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.rule("acme", &format!("scope = []\nserial = {serial}"));
-    acme.edit(MANIFEST, "final = \"{key}", "final = \"N*");
     acme.edit(MANIFEST, "name = \"{key}", &format!("name = \"{name}"));
     Ok(acme)
 }

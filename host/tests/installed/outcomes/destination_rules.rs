@@ -31,7 +31,6 @@ async fn a_file_is_judged_at_the_claim_and_a_repeated_request_gets_its_first_ans
     host.stop();
     acme.rule("acme", "files = false");
     acme.edit("partners/small/partner.toml", "[options]", "[limits]\noutput_mib = 1\n[options]");
-    acme.edit("partners/small/partner.toml", "revision = 1", "revision = 2");
     acme.edit("partners/small/destinations.toml", "name = \"small\"", "name = \"renamed\"");
     let _host = acme.serve(&["acme", "bank", "small"]).await?;
 

@@ -13,7 +13,6 @@ async fn a_name_that_windows_reads_otherwise_needs_the_contracts_word() -> anyho
     acme.edit(manifest, "{key}.csv", "at:{key}.csv");
     acme.run("waybill partner show acme").says(4, &["`:`", "any_names"]);
     acme.edit(manifest, "[contract]", "[contract]\nany_names = true");
-    acme.edit(manifest, "revision = 1", "revision = 2");
     host.logs("the changed bundle is served").await?;
     acme.delivered("10:00").await?;
     assert_eq!(acme.publishes("at:10:00"), 1);
@@ -77,7 +76,7 @@ async fn jobs_wait_their_turn_for_a_reused_name() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn two_spellings_of_an_address_are_one_server() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
-    acme.edit("partners/acme/partner.toml", "final = \"{key}", "final = \"day*");
+    acme.edit("partners/acme/partner.toml", "[names]", "[names]\nfinal = 'day*.csv'");
     acme.edit("partners/acme/partner.toml", "name = \"{key}", "name = \"day1");
     let host = acme.host().await?;
     acme.delivered("a").await?;

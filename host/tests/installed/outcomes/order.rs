@@ -10,7 +10,6 @@ async fn a_number_stays_with_its_key_until_it_is_released_and_is_reused_only_if_
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.no_looks();
     acme.rule("acme", "serial = { first = 1 }");
-    acme.edit("partners/acme/partner.toml", "final = \"{key}", "final = \"N*");
     acme.edit("partners/acme/partner.toml", "name = \"{key}", "name = \"N{serial}");
     let _host = acme.host().await?;
     let serial = |job: &str| acme.ok(&format!("waybill job show {job} --json")).json()["serial"].as_i64();

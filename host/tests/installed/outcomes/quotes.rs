@@ -20,7 +20,6 @@ async fn a_name_a_serial_number_or_a_reference_ties_an_acknowledgment_if_it_fits
     ])
     .await?;
     acme.rule("acme", "serial = { first = 1 }");
-    acme.edit(MANIFEST, "final = \"{key}", "final = \"N*");
     acme.edit(MANIFEST, "name = \"{key}", "reference = \"SAME\"\nname = \"N{serial}");
     let _host = acme.host().await?;
     let mut jobs = Vec::new();

@@ -42,11 +42,10 @@ impl TouchyServer {
 
 async fn stop_reading_back(acme: &SftpPartner, partner: &str) -> anyhow::Result<()> {
     let manifest = format!("partners/{partner}/partner.toml");
-    let text = acme.read(&manifest)?.replace("revision = 1", "revision = 2") + "[limits]\nread_back_mib = 0\n";
+    let text = acme.read(&manifest)? + "[limits]\nread_back_mib = 0\n";
     std::fs::write(acme.path(&manifest), text)?;
-    let revision =
-        format!("psql $DB -Atc \"SELECT 'revision ' || revision FROM destinations WHERE name = '{partner}'\"");
-    acme.until(&revision, "revision 2").await.map(drop)
+    let limits = format!("psql $DB -Atc \"SELECT manifest -> 'limits' FROM destinations WHERE name = '{partner}'\"");
+    acme.until(&limits, "\"read_back_mib\": 0").await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

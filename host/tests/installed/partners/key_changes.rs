@@ -73,10 +73,10 @@ async fn each_key_is_changed_without_a_gap_and_a_refused_key_is_offered_once() -
         r#"sed -e '/^key_file/d; s/^next_key_file/signing_key_file = "..\/..\/our.asc"\nkey_file/' \
                -e "s|^host_keys = \[|&\"$(cat new-host.pub)\", |" {DESTINATIONS} >edited
            cp their.asc partners/acme/; mv edited {DESTINATIONS}
-           sed -i "s/^revision = 1/revision = 2/; s/^\[options\]/[files]\nrecipients = 'their.asc'\n&/" partners/acme/partner.toml"#
+           sed -i "s/^\[options\]/[files]\nrecipients = 'their.asc'\n&/" partners/acme/partner.toml"#
     );
     change(&installation, &host, &edits).await?;
-    host.logs("revision=2").await?;
+    host.logs("partner.toml.options.recipients added").await?;
     deliver("before");
     server.stop();
     let server = sshd(&installation, port, "new-host").await?;

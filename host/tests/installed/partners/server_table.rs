@@ -172,9 +172,39 @@ async fn a_watcher_hears_of_the_file_and_the_final_folder_is_checked() -> anyhow
     let account = servers.sshd("", "").await?;
     let options = "--key-file key --publish-by rename --temporary-name 'a/b/{attempt}' --option make_directories=yes";
     assert!(!servers.arrives("far", &at(&account, options)).await?.said.contains("hard link"));
-    servers.ok("/usr/bin/sed -i 's,{key}.dat,inbox/&,; /make_directories/d; s/^revision = 1/revision = 2/' partners/far/partner.toml");
+    servers.ok("/usr/bin/sed -i 's,{key}.dat,inbox/&,; /make_directories/d' partners/far/partner.toml");
     servers.run("waybill partner check far").says(4, &["\"inbox\" of the final names does not exist"]);
     servers.run("/usr/bin/ln -s /dev files/inbox; waybill partner check far").says(4, &["on another file system"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_folder_that_nothing_creates_is_named_and_the_file_is_not_delivered() -> anyhow::Result<()> {
+    let (mut servers, ftps) = tokio::try_join!(RealServers::start(&[]), waybill_tests::FtpsServer::start("vsftpd"))?;
+    let sftp = at(&servers.sshd("", "").await?, "--key-file key");
+    for (name, options) in [
+        ("local", "--to files".to_owned()),
+        ("sftp", format!("{sftp} --publish-by rename")),
+        ("ftps", format!("{} --pinned-certificate {} --sole-writer mail", ftps.login(), ftps.pin)),
+        ("made", format!("{sftp} --option make_directories=yes")),
+    ] {
+        servers.ok(&format!(
+            "WAYBILL_PARTNERS=new waybill partner add {name} --format file --file-name '{{key}}.dat' \
+                 --temporary-name '{{attempt}}.part' --tenant {name} {options}
+             PATH=/usr/bin; sed -i 's,{{key}}.dat,in/{{key}}/a.dat,; s,K-1.dat,in/K-1/a.dat,' new/*/partner.toml new/*/tests/*.toml
+             mv new/{name} partners"
+        ));
+        servers.serves(name).await?;
+        let (job, is_completed) = servers.send(name, name).await?;
+        assert_eq!(is_completed, name == "made");
+        if !is_completed {
+            let folder = format!("in/{name}");
+            servers.run(&format!("waybill job show {job} --json")).says(0, &["NotDelivered"]);
+            servers.run(&format!("waybill job explain {job}")).says(0, &[&folder, "make_directories"]);
+        }
+    }
+    servers.run("waybill plugin test partners/local --fault plain").says(0, &["nothing creates the folder"]);
+    servers.run("waybill plugin test partners/made --fault plain").says(0, &[]).omits(&["nothing creates"]);
     Ok(())
 }
 

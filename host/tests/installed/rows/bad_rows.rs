@@ -69,7 +69,6 @@ async fn a_builder_that_reports_fewer_rows_delivers_and_needs_a_person_unless_it
     acme.ok("waybill row release acme 2 --reason lacking; waybill job give-up a --rows written-off --reason compared");
     host.stop();
     acme.edit(MANIFEST, "[builder]", "[builder]\nmerges_rows = true");
-    acme.edit(MANIFEST, "revision = 1", "revision = 2");
     let _host = acme.serve(&["acme"]).await?;
     acme.explain(&acme.delivered("b").await?).says(0, &["took 1 row"]);
     assert_eq!(["a", "b"].map(|key| state(&acme, key)), ["delivered"; 2]);

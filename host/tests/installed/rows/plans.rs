@@ -14,7 +14,7 @@ async fn the_advised_retry_of_a_set_sends_only_its_refused_rows_and_only_as_conf
     let acme = payments(&[KEEPS], "once", "").await?;
     sql(&acme, "INSERT INTO source.payments SELECT generate_series(3, 12)");
     acme.edit(DESTINATIONS, "row_key =", "amount = 'amount'\nrow_key =");
-    acme.ok(&format!("sed -i 's/^final = .*/final = \"*.csv\"/; /^name = /d' {MANIFEST}"));
+    acme.ok(&format!("sed -i '/^name = /d' {MANIFEST}"));
     acme.edit(
         MANIFEST,
         "[options]",
@@ -32,6 +32,14 @@ async fn the_advised_retry_of_a_set_sends_only_its_refused_rows_and_only_as_conf
     let code = acme.admin.post(&advised, &json!({ "dry_run": true })).is(200, &[]).at("/plan_code");
     answer(&acme, "row", "file,row,result,reason\na-2.csv,6,refused,closed\n").await?;
     acme.admin.post(&advised, &json!({ "reason": "fixed", "confirm": code })).is(409, &["PlanChanged"]);
+
+    // With refusals in two of its files, the set can only be given up as a whole.
+    acme.ok("waybill partner retire acme --reason ended");
+    let give_up = acme.ok("waybill job explain a/2 --json").json()["recommended"]["request"]["path"].clone();
+    let terms = json!({ "rows": "written_off", "dry_run": true });
+    let plan = acme.admin.post(give_up.as_str().unwrap(), &terms).is(200, &[]);
+    assert_eq!(plan.at("/plan/written_off/sums/0/amount"), "50");
+    acme.ok("waybill partner resume acme --reason renewed");
 
     let shown = acme.ok("waybill job retry a --dry-run --json").json();
     assert_eq!(shown["plan"]["sent"]["sums"][0]["amount"], "50");

@@ -155,7 +155,7 @@ async fn single_rows_are_told_apart_among_thousands() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_set_that_is_given_up_returns_the_rows_of_the_parts_that_did_not_leave() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
-    acme.ok(&format!("sed -i 's/^final = .*/final = \"*.csv\"/; /^name = /d' {MANIFEST}"));
+    acme.ok(&format!("sed -i '/^name = /d' {MANIFEST}"));
     let member = "[[member]]\nname = '{key}-{part}.csv'\nquery = 'rows'\nsplit = { rows = 2 }\n[options]";
     acme.edit(MANIFEST, "[options]", member);
     let _host = acme.host().await?;

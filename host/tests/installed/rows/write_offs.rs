@@ -75,7 +75,6 @@ async fn a_renamed_query_keeps_its_write_offs_and_a_new_key_counts_them_and_wait
     add(&acme, 3);
     host.stop();
     acme.edit(super::MANIFEST, "[options]", "[options]\nquery = 'payments'");
-    acme.edit(super::MANIFEST, "revision = 1", "revision = 2");
     acme.edit(DESTINATIONS, "queries.rows", "queries.payments");
     let host = acme.serve(&["acme"]).await?;
     assert_eq!(next_file(&acme, "b").await?, [3]);

@@ -35,7 +35,6 @@ async fn a_changed_calendar_moves_runs_and_expected_files_and_gives_names_and_te
     let start = now(&acme)?;
     let day = |days| (start + Duration::days(days)).date();
     let on = |days| format!("{} {}", day(days).day(), u8::from(day(days).month()));
-    acme.edit(MANIFEST, "final = \"{key}.csv\"", "final = \"*.csv\"");
     acme.edit(MANIFEST, "{key}.csv", "{key}_{scope.region}_{period_end-1}_{date+1wd}.csv");
     acme.edit(MANIFEST, "\"csv\"", "'template'");
     let template = "{{ rows | count }}\n{{ period_start }},{{ period_end }},{{ period_end | add_working_days(1) | date(\"%Y%m%d\") }}";
@@ -103,7 +102,6 @@ async fn a_changed_calendar_moves_runs_and_expected_files_and_gives_names_and_te
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_name_takes_milliseconds_and_only_plain_parameters() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
-    acme.edit(MANIFEST, "final = \"{key}.csv\"", "final = \"*.csv\"");
     acme.edit(MANIFEST, "{key}.csv", "{scope.country}_{date:%s%3f}.csv");
     acme.run("waybill plugin inspect partners/acme").says(4, &["needs the parameter country", "add it to `scope`"]);
     acme.rule("acme", "scope = ['country']");
@@ -131,7 +129,6 @@ async fn a_name_takes_milliseconds_and_only_plain_parameters() -> anyhow::Result
 async fn a_replacement_keeps_the_name_of_a_file_that_may_have_arrived_when_the_calendar_changes() -> anyhow::Result<()>
 {
     let acme = SftpPartner::new(&[KEEPS]).await?;
-    acme.edit(MANIFEST, "final = \"{key}.csv\"", "final = \"*.csv\"");
     acme.edit(MANIFEST, "{key}.csv", "{key}-{date+3wd}.csv");
     acme.no_looks();
     let host = acme.host().await?;

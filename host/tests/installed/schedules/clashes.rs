@@ -11,7 +11,6 @@ const MANIFEST: &str = "partners/acme/partner.toml";
 async fn daily(name: &str) -> anyhow::Result<SftpPartner> {
     let acme = SftpPartner::with_clock(&[KEEPS]).await?;
     acme.set_query(BY_PERIOD);
-    acme.edit(MANIFEST, "final = \"{key}.csv\"", "final = \"*.csv\"");
     acme.edit(MANIFEST, "{key}.csv", name);
     acme.rule("acme", "[[destination.schedule]]\nname = 'daily'\ncron = '0 6 * * *'\n");
     let until_five = acme.ok("psql $DB -Atc \"SELECT date_trunc('day', now()) + '29 h' - now()\"").stdout;
@@ -38,7 +37,6 @@ async fn a_period_whose_name_is_ours_joins_the_next_run_and_needs_a_person_only_
     acme.completes(4).await?;
     acme.run("waybill doctor").says(4, &["schedule_stuck"]);
     acme.edit(MANIFEST, "orders-{date}.csv", "orders-{date}-{time}.csv");
-    acme.edit(MANIFEST, "revision = 1", "revision = 2");
     acme.until("waybill schedule list --json | /usr/bin/tr -d ' '", "\"problem\":null").await?;
     acme.database.pass("6 hours").await?;
     acme.completes(5).await?;
@@ -59,7 +57,6 @@ async fn a_name_that_never_changes_fails_and_the_advice_delivers_the_period() ->
     assert!(advice.contains("Another of our deliveries") && !advice.contains("whose file"), "{advice}");
     host.stop();
     acme.edit(MANIFEST, "{scope.region}.csv", "{key}.csv");
-    acme.edit(MANIFEST, "revision = 1", "revision = 2");
     let _host = acme.serve(&["acme"]).await?;
     let command = advice.lines().find(|line| line.trim().starts_with("waybill job create")).expect(&advice);
     acme.ok(&format!("{} --wait", command.replace("YOU", "ada")));

@@ -14,7 +14,6 @@ async fn a_preview_changes_nothing_and_an_early_run_takes_its_place_among_the_pe
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.set_query(BY_PERIOD);
     acme.rule("acme", &format!("serial = {{ first = 41 }}\n{YEARLY}"));
-    acme.edit("partners/acme/partner.toml", "final = \"{key}.csv\"", "final = \"*.csv\"");
     acme.edit("partners/acme/partner.toml", "{key}.csv", "{serial}.csv");
     acme.ok("waybill partner add daily --to . --from-env DB --sql 'SELECT :tenant' --file-name 'd{date:%Y}.csv' --schedule '0 0 1 1 *' --no-check");
     let api_host = ApiHost::of(acme, "").await?;

@@ -22,7 +22,6 @@ async fn a_signed_and_numbered_file_leaves_on_a_schedule_in_order_from_two_hosts
     seal(&acme);
     for (old, new) in [
         ("\"csv\"", "'fixed-width'"),
-        ("final = \"{key}.csv\"", "final = 'PAY*.pgp'"),
         (
             "\"{key}.csv\"",
             "'PAY{serial:4}.pgp'\ncolumns = 'bound=26, amount=5'\nheader = 'H{serial}=3'\ntrailer = '{sum:amount}=5'",
@@ -121,7 +120,6 @@ async fn windows_and_names_are_in_the_destinations_zone() -> anyhow::Result<()> 
         "[[destination]]\ntime_zone = 'Pacific/Kiritimati'",
     );
     acme.rule("acme", &format!("window = [{{ from = '{}:00', to = '{}:00' }}]", there(0), there(2)));
-    acme.edit("partners/acme/partner.toml", "final = \"{key}", "final = \"at*");
     acme.edit("partners/acme/partner.toml", "name = \"{key}", "name = \"at{time:%H}");
     let (_host, before) = (acme.host().await?, there(0));
     acme.delivered("a").await?;

@@ -3,11 +3,12 @@
 //! A fault of one destination refuses only that one. Its last good version stays in service, together with the manifest
 //! and the plugins that it was loaded with. A bundle that has no destination left is refused as a whole.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use uuid::Uuid;
-use waybill_bundle::{BundleError, BundleFault};
+use waybill_bundle::{BundleError, BundleFault, UncheckedBundle};
 use waybill_plugin::{Bundle, Destination};
 use waybill_rules::job::status::Role;
 use waybill_store::versions::Occasion;
@@ -17,7 +18,7 @@ use super::joining::{
     self, destination_row, may_be_half_copied, newer_in_database, refusal, warn_of_weaknesses, with_only,
 };
 use super::on_record::conflicts_on_record;
-use super::state::{BundleState, Candidate, State, conflict};
+use super::state::{BundleState, Candidate, State, conflict, unprotected};
 use super::{BundleChange, Registrar, RegistrarError, RunReport, comparison, refuse};
 
 type JoinOutcomes = Vec<(Uuid, JoinOutcome)>;
@@ -105,7 +106,7 @@ impl Registrar {
         }
         let (indices, parts): (Vec<usize>, Vec<_>) =
             bundles.iter().enumerate().filter_map(|(index, one)| Some((index, self.unserved_part(one)?))).unzip();
-        let first = match self.join(&parts, |one| self.occasion(one)).await? {
+        let first = match self.join(&parts, |one| self.occasion(one, state.suspended(one.id))).await? {
             Ok(outcomes) => return Ok(Ok(outcomes)),
             Err(first) => Refusal { index: indices.get(first.index).copied().unwrap_or_default(), ..first },
         };
@@ -204,25 +205,34 @@ fn serve(state: &mut State, run: &mut RunReport, Candidate { directory, contents
     let stays = |one: &Arc<Destination>| {
         !accepted.contains(&one.id) && bundle.refused.iter().any(|refused| is_version_of(refused, one))
     };
-    let earlier = old.iter().flat_map(BundleState::in_service).filter(|earlier| earlier.partner == bundle.partner);
+    let earlier = old.iter().flat_map(BundleState::accepted).filter(|earlier| earlier.partner == bundle.partner);
     let kept: Vec<_> = earlier.filter_map(|earlier| with_only(earlier, stays)).collect();
     let reported: HashSet<_> =
         old.iter().filter(|old| old.contents == contents).flat_map(|old| old.refusals.keys()).collect();
-    let mut refusals = BTreeMap::new();
+    let (mut refusals, mut suspended) = (BTreeMap::new(), HashSet::new());
+    let files = LazyCell::new(|| UncheckedBundle::read(&directory));
     for refused in &bundle.refused {
-        let why = format!("in bundle {}, {refused}", bundle.directory);
-        let earlier = kept.iter().flat_map(|kept| &kept.destinations).filter(|one| is_version_of(refused, one));
-        let unchanged: Vec<_> = earlier.map(|one| one.id).collect();
+        let earlier: Vec<_> =
+            kept.iter().filter_map(|kept| with_only(kept, |one| is_version_of(refused, one))).collect();
+        let (waiting, consequence) = unprotected(&files, &earlier);
+        let why = format!("in bundle {}, {refused}{consequence}", bundle.directory);
+        let mut affected: Vec<_> = earlier.iter().flat_map(|kept| &kept.destinations).map(|one| one.id).collect();
+        let serving = !affected.is_empty() && waiting.is_empty();
+        if affected.is_empty() {
+            affected.extend(refused.id.filter(|id| !accepted.contains(id) && state.lacks(*id)));
+        }
+        suspended.extend(waiting);
         if !reported.contains(&why) {
-            let serving = !unchanged.is_empty();
             let change = BundleChange::Refused { bundle: bundle.directory.clone(), why: why.clone(), serving };
             change.log();
             run.changes.push(change);
         }
-        refusals.insert(why, unchanged);
+        refusals.insert(why, affected);
     }
     let blocked = has_conflict(&bundle).then_some(loaded);
-    state.known.insert(directory, BundleState { refusals, contents, served: Some(bundle), kept, blocked });
+    state
+        .known
+        .insert(directory.clone(), BundleState { refusals, contents, served: Some(bundle), kept, blocked, suspended });
 }
 
 fn has_conflict(bundle: &Bundle) -> bool {

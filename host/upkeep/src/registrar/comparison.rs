@@ -125,13 +125,15 @@ impl Registrar {
         Ok(difference)
     }
 
-    /// Says why this host presents a newly loaded destination to the database.
-    pub(super) fn occasion(&self, destination: &Destination) -> Occasion {
-        match self.registry.find(destination.id) {
+    /// Says why this host presents a newly loaded destination to the database. `suspended` is its previous version, if that
+    /// is out of service.
+    pub(super) fn occasion(&self, destination: &Destination, suspended: Option<&Arc<Destination>>) -> Occasion {
+        let served = self.registry.find(destination.id).map(|served| served.destination);
+        match served.as_ref().or(suspended) {
             // A plan shows what a running host would do.
             None if self.pool.is_dry_run() => Occasion::Edit,
             None => Occasion::Start,
-            Some(old) if old.destination.version().digest == destination.version().digest => Occasion::Reconnected,
+            Some(old) if old.version().digest == destination.version().digest => Occasion::Reconnected,
             Some(_) => Occasion::Edit,
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use uuid::Uuid;
-use waybill_bundle::{BundleFault, Manifest};
+use waybill_bundle::{BundleFault, Manifest, Protection};
 use waybill_plugin::{Bundle, Destination};
 use waybill_rules::answers::AnswerRules;
 use waybill_rules::counting::Counting;
@@ -31,6 +31,10 @@ pub(super) fn destination_row(bundle: &Bundle, destination: &Destination) -> ser
     let (mut rules, keeping) = (serde_json::to_value(&destination.rules)?, destination.version().keeping);
     if let Some(rules) = rules.as_object_mut().filter(|_| keeping != KeepingRules::default()) {
         rules.insert("keeping".to_owned(), serde_json::to_value(keeping)?);
+    }
+    let protection = destination.protection(&bundle.manifest);
+    if let Some(rules) = rules.as_object_mut().filter(|_| protection != Protection::default()) {
+        rules.insert("protection".to_owned(), serde_json::to_value(protection)?);
     }
     let rows = &destination.version().rows;
     if let Some(rules) = rules.as_object_mut().filter(|_| !rows.queries.is_empty()) {
@@ -89,6 +93,8 @@ pub(super) async fn join(
         let differ = waybill_store::differing_digests(&old.digests, &new.digests);
         if old.tenant != new.tenant || old.partner != new.partner {
             JoinOutcome::Foreign
+        } else if new.revision == 0 {
+            JoinOutcome::Joined
         } else if old.revision > new.revision {
             JoinOutcome::Older { in_force: old.revision }
         } else if old.revision == new.revision && !differ.is_empty() {
@@ -128,7 +134,7 @@ pub fn registration_problem(manifest: &Manifest, destination: &Destination, join
         JoinOutcome::SameRevision { differ } => {
             let changed: Vec<&str> = differ.iter().map(|part| file_of(manifest, part)).collect();
             Some(format!(
-                "revision {} of {} is already in use with a different {}; raise `revision` in partner.toml (changes to destinations.toml do not need that)",
+                "revision {} of {} is already in use with a different {}; raise `revision` in partner.toml, or remove that line",
                 manifest.revision,
                 manifest.partner,
                 changed.join(" and a different ")
@@ -174,7 +180,8 @@ fn file_of<'a>(manifest: &'a Manifest, part: &'a str) -> &'a str {
 /// copied.
 pub(super) fn may_be_half_copied(served: &Bundle, now: &Bundle) -> bool {
     let digests = |bundle: &Bundle| Some(bundle.destinations.first()?.revision_digests(&bundle.manifest));
-    served.manifest.sha256 == now.manifest.sha256
+    served.manifest.is_numbered()
+        && served.manifest.sha256 == now.manifest.sha256
         && digests(served).zip(digests(now)).is_some_and(|(served, now)| !served.has_same_plugins(&now))
 }
 

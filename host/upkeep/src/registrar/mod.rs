@@ -2,8 +2,8 @@
 //!
 //! - It compares contents, not times. It accepts a change once two scans in a row agree, so that it does not read a
 //!   bundle that is being copied.
-//! - The old version of a bundle serves until the new one is compiled, and stays if the new one is refused. The jobs of
-//!   a removed bundle wait in the queue.
+//! - The old version of a bundle serves until the new one is compiled, and stays if the new one is refused, unless that
+//!   asks for encryption, signing or approval that the old one lacks. The jobs of a removed bundle wait in the queue.
 //! - Bundles that need compiling come last, one at a time, while the scans go on.
 //! - A bundle that is refused because another one has its partner name, or a destination's id or name, is tried again
 //!   at each scan.
@@ -35,7 +35,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use waybill_bundle::{BundleError, BundleFault};
+use waybill_bundle::{BundleError, BundleFault, UncheckedBundle};
 use waybill_plugin::{Bundle, BundleDigests, PluginError, Plugins, Registry, Scanner};
 use waybill_rules::job::facts::Sha256;
 use waybill_store::hosts::Refusals;
@@ -43,7 +43,7 @@ use waybill_store::{self as store, Pool, StoreError};
 
 pub use self::changes::BundleChange;
 pub use self::joining::registration_problem;
-use self::state::{BundleState, Candidate, Compilation, State};
+use self::state::{BundleState, Candidate, Compilation, State, unprotected};
 
 /// The most transactions in which one scan registers new bundles. With fewer bundles than this, each gets its own.
 const BATCHES: usize = 32;
@@ -306,11 +306,24 @@ impl Registrar {
     }
 
     fn update_registry(&self, state: &State) {
-        self.registry.replace(state.known.values().flat_map(BundleState::in_service).cloned().collect());
-        self.update_refusals(state);
+        self.registry.replace(state.known.values().flat_map(BundleState::in_service).collect());
+        self.publish_refusals(state);
     }
 
+    /// Also updates the registry, if a refusal has suspended a destination or ended its suspension.
     fn update_refusals(&self, state: &State) {
+        let is_outdated = |known: &BundleState| {
+            let mut all = known.accepted().flat_map(|bundle| &bundle.destinations);
+            all.any(|one| known.suspended.contains(&one.id) == self.registry.find(one.id).is_some())
+        };
+        if state.known.values().any(is_outdated) {
+            self.update_registry(state);
+        } else {
+            self.publish_refusals(state);
+        }
+    }
+
+    fn publish_refusals(&self, state: &State) {
         self.refusals.send_replace(state.known.values().flat_map(|known| known.refusals.clone()).collect());
     }
 
@@ -346,7 +359,7 @@ impl RunReport {
     }
 }
 
-/// Records a refusal and keeps the previous version in service. A conflict is logged only once for each reason.
+/// Records a refusal and keeps the previous version. A conflict is logged only once for each reason.
 fn refuse(
     state: &mut State,
     run: &mut RunReport,
@@ -357,14 +370,20 @@ fn refuse(
 ) {
     let bundle = directory_name(&directory);
     let old = state.known.remove(&directory);
-    let unchanged = old.iter().flat_map(BundleState::in_service).flat_map(|served| &served.destinations);
-    let refusals = Refusals::from([(refused.to_string(), unchanged.map(|one| one.id).collect())]);
+    let earlier: Vec<_> = old.iter().flat_map(BundleState::accepted).cloned().collect();
+    let files = UncheckedBundle::read(&directory);
+    let (suspended, consequence) = unprotected(&files, &earlier);
+    let mut affected: Vec<_> = earlier.iter().flat_map(|served| &served.destinations).map(|one| one.id).collect();
+    let (why, serving) = (format!("{refused}{consequence}"), !affected.is_empty() && suspended.is_empty());
+    if affected.is_empty() && blocked.is_none() {
+        affected.extend(files.destinations().filter(|id| state.lacks(*id)));
+    }
+    let refusals = Refusals::from([(why.clone(), affected)]);
     let logged = old.as_ref().is_some_and(|old| old.contents == contents && old.refusals.keys().eq(refusals.keys()));
     let (served, kept) = old.map(|old| (old.served, old.kept)).unwrap_or_default();
-    let serving = served.as_ref().is_some_and(|served| !served.destinations.is_empty());
-    state.known.insert(directory, BundleState { refusals, contents, served, kept, blocked });
+    state.known.insert(directory, BundleState { refusals, contents, served, kept, blocked, suspended });
     if !logged {
-        run.report(BundleChange::Refused { bundle, why: refused.to_string(), serving });
+        run.report(BundleChange::Refused { bundle, why, serving });
     }
 }
 

@@ -3,6 +3,7 @@
 //! The database has the last word, but it names only one conflict for each transaction. Nor does it say which of two
 //! destinations that are written together had their name first.
 
+use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -27,7 +28,7 @@ pub fn conflicts_on_record(bundles: &[Arc<Bundle>], known: &[DestinationState]) 
             let outcome = match (by_id.get(&one.id), holders.get(&(one.tenant, &one.name))) {
                 (Some(row), _) if row.tenant != one.tenant || row.partner != bundle.partner => JoinOutcome::Foreign,
                 // An older revision does not write its name.
-                (Some(row), _) if i64::from(row.revision) > i64::from(bundle.manifest.revision) => continue,
+                (Some(row), _) if bundle.manifest.compare_revision(row.revision) == Some(Ordering::Less) => continue,
                 (_, Some(&by)) if by != one.id => JoinOutcome::NameTaken { by },
                 _ => continue,
             };

@@ -1,6 +1,7 @@
 //! If two bundles have the same partner name, the one that is closest to the database's is served, whichever is read
 //! first.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use waybill_plugin::ExaminedBundle;
@@ -20,11 +21,14 @@ pub fn distance(bundle: &ExaminedBundle, known: &[DestinationState]) -> Distance
         let manifest = bundle.manifest.as_ref().filter(|_| bundle.problems.is_empty())?;
         let state = known.iter().find(|state| state.id == destination.id)?;
         let digests = serde_json::to_value(destination.revision_digests(manifest)).ok()?;
+        // Without numbers, the directory with the partner's name is taken for the original, and any other for a copy.
+        let is_newer =
+            manifest.compare_revision(state.revision).map_or(bundle.bundle == manifest.partner, Ordering::is_gt);
         Some(if digests == state.digests {
             Distance::Same
         } else if differing_digests(&digests, &state.digests).is_empty() {
             Distance::OtherSettings
-        } else if i64::from(manifest.revision) > i64::from(state.revision) {
+        } else if is_newer {
             Distance::Newer
         } else {
             Distance::Unknown

@@ -1,14 +1,17 @@
 //! What the registrar remembers between scans.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tokio::task::JoinHandle;
-use waybill_bundle::{BundleError, BundleFault, DatabaseFacts, check_conflicts};
-use waybill_plugin::{Bundle, BundleDigests, Scanner};
+use uuid::Uuid;
+use waybill_bundle::{BundleError, BundleFault, DatabaseFacts, UncheckedBundle, check_conflicts};
+use waybill_plugin::{Bundle, BundleDigests, Destination, Scanner};
 use waybill_rules::job::facts::Sha256;
 use waybill_store::hosts::Refusals;
+
+use super::joining::with_only;
 
 #[derive(Default)]
 pub(super) struct State {
@@ -35,6 +38,18 @@ pub(super) struct State {
 }
 
 impl State {
+    /// The last good version of a suspended destination.
+    pub fn suspended(&self, id: Uuid) -> Option<&Arc<Destination>> {
+        let known = self.known.values().find(|known| known.suspended.contains(&id))?;
+        known.accepted().find_map(|bundle| bundle.destination(id))
+    }
+
+    /// True if the database has this destination, and no bundle here has a good version of it.
+    pub fn lacks(&self, id: Uuid) -> bool {
+        self.database.names.contains_key(&id)
+            && self.known.values().flat_map(BundleState::accepted).all(|bundle| bundle.destination(id).is_none())
+    }
+
     pub fn is_to_be_compiled(&self, directory: &Path, contents: Sha256) -> bool {
         self.uncompiled.get(directory) == Some(&contents)
             || self
@@ -55,12 +70,39 @@ pub(super) struct BundleState {
     pub kept: Vec<Arc<Bundle>>,
     /// A version that is refused, wholly or in part, because another has a name or id. It is tried again at each scan.
     pub blocked: Option<Arc<Bundle>>,
+    /// The destinations whose last good version is not served, because a refused change asks for more protection.
+    pub suspended: HashSet<Uuid>,
 }
 
 impl BundleState {
-    pub fn in_service(&self) -> impl Iterator<Item = &Arc<Bundle>> {
+    /// The last good version of each destination.
+    pub fn accepted(&self) -> impl Iterator<Item = &Arc<Bundle>> {
         self.served.iter().chain(&self.kept)
     }
+
+    pub fn in_service(&self) -> impl Iterator<Item = Arc<Bundle>> {
+        self.accepted().filter_map(|bundle| {
+            if self.suspended.is_empty() {
+                return Some(Arc::clone(bundle));
+            }
+            with_only(bundle, |one| !self.suspended.contains(&one.id))
+        })
+    }
+}
+
+/// The destinations of these earlier versions that lack a protection which the refused files ask for. The text completes
+/// the reason for the refusal, and is empty if there are none.
+pub(super) fn unprotected(refused: &UncheckedBundle, earlier: &[Arc<Bundle>]) -> (HashSet<Uuid>, String) {
+    let (mut destinations, mut asked) = (HashSet::new(), BTreeSet::new());
+    for bundle in earlier {
+        for one in &bundle.destinations {
+            let missing = refused.asks_beyond(one.id, one.version().environment, &one.protection(&bundle.manifest));
+            destinations.extend((!missing.is_empty()).then_some(one.id));
+            asked.extend(missing);
+        }
+    }
+    let asked = asked.into_iter().reduce(|all, next| format!("{all} and {next}"));
+    (destinations, asked.map(|asked| format!("; jobs wait, because the change asks for {asked}")).unwrap_or_default())
 }
 
 pub(super) struct Compilation {

@@ -65,7 +65,7 @@ impl Pins {
     pub fn refusal(&self) -> Option<String> {
         (!self.changed.is_empty()).then(|| {
             format!(
-                "this build would change the pin of {} in partner.toml, so the components and their pins stay as they were. If the change is meant, build without --locked and raise `revision`. Otherwise use the component that was pinned: a second build of the same sources can differ.",
+                "this build would change the pin of {} in partner.toml, so the components and their pins stay as they were. If the change is meant, build without --locked. Otherwise use the component that was pinned: a second build of the same sources can differ.",
                 self.changed.join(" and ")
             )
         })
@@ -73,7 +73,9 @@ impl Pins {
 
     /// What a person must know after a build that was kept.
     pub fn warning(&self, is_locked: bool) -> Option<String> {
-        if self.replaces_a_build {
+        let is_numbered =
+            waybill_bundle::Manifest::parse(&self.renewed).map_or(true, |manifest| manifest.is_numbered());
+        if self.replaces_a_build && is_numbered {
             return Some(format!(
                 "the pin of {} has changed, and this build has not changed `revision`. If a host has served this revision, raise it in partner.toml, or hosts will refuse the bundle.",
                 self.changed.join(" and ")

@@ -25,9 +25,9 @@ pub(super) fn report(report: &Report) -> String {
     let deliveries: usize = report.cases.iter().map(|case| case.placed().count() + case.sessions.len()).sum();
     let cases = report.cases.len();
     text + &format!(
-        "\n{}, revision {}: {}, {}, {} in {:.1} s\n",
+        "\n{}{}: {}, {}, {} in {:.1} s\n",
         report.partner,
-        report.revision,
+        if report.revision == 0 { String::new() } else { format!(", revision {}", report.revision) },
         if report.passed { "passed" } else { "FAILED" },
         counted(cases as u64, "case"),
         if deliveries == 1 { "1 delivery".to_owned() } else { format!("{deliveries} deliveries") },

@@ -72,7 +72,7 @@ impl Machines {
         postgres: failover::Server,
         nats: Option<NatsServer>,
     ) -> anyhow::Result<Self> {
-        acme.ok("sed -i 's/^revision.*/revision = 2/' partners/*/partner.toml");
+        acme.ok("sed -i '1i revision = 2' partners/*/partner.toml");
         let spool = SmallDisk::mount(&acme.path("data0/spool"), 1024)?;
         let hosts = futures::future::try_join_all((0..3).map(|number| host(acme, number))).await?;
         Ok(Self { hosts, spool, postgres: Some(postgres), nats, revision: 2, restores: 0 })

@@ -50,7 +50,7 @@ impl Sets {
             format!("[[member]]\nname = '{{key}}.{member}.dat'\n{content}\n")
         });
         let manifest = format!("partners/{SETS}/partner.toml");
-        acme.ok(&format!("sed -i 's/^final = .*/final = \"{{key}}.*.dat\"/; /^name = /d' {manifest}"));
+        acme.ok(&format!("sed -i 's/^.names.$/&\\nfinal = \"{{key}}.*.dat\"/; /^name = /d' {manifest}"));
         acme.edit(&manifest, "[options]", &format!("{}[options]", members.concat()));
         acme.edit(
             &format!("partners/{SETS}/destinations.toml"),

@@ -60,7 +60,6 @@ impl World {
         }
         let schedule = Schedule::of(&acme)?;
         acme.edit("partners/ordered/destinations.toml", "scope = [", "serial = { first = 1 }\nscope = [");
-        acme.edit("partners/ordered/partner.toml", "final = \"{key}", "final = \"{key}.*");
         acme.edit("partners/ordered/partner.toml", "name = \"{key}", "name = \"{key}.{serial}");
         acme.edit("waybill.toml", "lease_seconds = 60", "concurrency = 4, session_idle_seconds = 3, lease_seconds = 4");
         acme.edit("waybill.toml", "dispatcher = {", "dispatcher = { lease_seconds = 6,");

@@ -1,0 +1,40 @@
+//! The destinations whose changed settings a running host refuses, as the hosts' heartbeats report them.
+
+use std::collections::HashSet;
+
+use uuid::Uuid;
+use waybill_store::hosts::{self, Host, HostRole};
+use waybill_store::{Pool, StoreError};
+
+pub(crate) struct RefusedChanges {
+    refused: HashSet<Uuid>,
+    served: HashSet<Uuid>,
+}
+
+impl RefusedChanges {
+    pub async fn read(pool: &Pool) -> Result<Self, StoreError> {
+        Ok(Self::of(&hosts::list(pool).await?))
+    }
+
+    pub fn of(hosts: &[Host]) -> Self {
+        let workers = || hosts.iter().filter(|host| host.runs(HostRole::Worker));
+        Self {
+            refused: workers().flat_map(|host| host.report.refused_destinations.values().flatten()).copied().collect(),
+            served: workers().flat_map(|host| host.serves.iter()).copied().collect(),
+        }
+    }
+
+    /// True if a change is refused, and no host goes on with the previous version.
+    pub fn jobs_wait(&self, destination: Uuid) -> bool {
+        self.refused.contains(&destination) && !self.served.contains(&destination)
+    }
+
+    /// It leaves out the host's reason, which can quote the settings of other tenants.
+    pub fn in_words(&self, destination: Uuid) -> Option<&'static str> {
+        self.refused.contains(&destination).then_some(if self.jobs_wait(destination) {
+            "its changed settings have an error, and its jobs wait until that is fixed in the bundle"
+        } else {
+            "its changed settings have an error, and files are still sent with the previous ones"
+        })
+    }
+}
