@@ -3,6 +3,7 @@
 use anyhow::Result;
 use serde_json::json;
 use uuid::Uuid;
+use waybill_rules::job::status::Role;
 
 use super::fixture::KeyedDestination;
 
@@ -72,5 +73,14 @@ async fn ans_02_an_answer_that_may_be_about_another_job_needs_a_person() -> Resu
         );
     }
     assert_eq!(acme.ask("count(*) FROM answers WHERE needs_person").await?, 6);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_round_that_outlasts_a_restore_leaves_its_answers_unread() -> Result<()> {
+    let acme = KeyedDestination::new("once").await?;
+    waybill_store::declare_restore(&acme.pool(Role::Corrector).await?, "backup", "rosa").await?;
+    let answer = acme.answer(Some(Uuid::new_v4()), &[(1, "refused")]).await?;
+    assert_eq!(acme.ask(&format!("read_at IS NULL FROM answers WHERE id = '{answer}'")).await?, true);
     Ok(())
 }

@@ -32,20 +32,20 @@ pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> 
     let facts = Box::pin(record.facts(pool, Reach::Advice)).await?;
     let is_about_beneath = facts.is_run || !facts.refused().is_empty();
     let is_read_differently = story.standing.as_ref().is_some_and(|one| one.answer_with_differences.is_some());
-    let give_up = Action::GiveUp { job, has_rows: facts.named.has_ledger };
-    if let Some(set) = record.conditions.set.as_ref().filter(|_| facts.has_refused_siblings)
-        && facts.named.arrival == Arrival::Delivered
-    {
-        // Refusals in several files of a set can only be given up together.
-        let whole_set = Action::GiveUp { job: JobRef { id: set.job, ..job }, has_rows: true };
-        let command = command_line::command(&whole_set).replace(command_line::ANY_ROWS_DECISION, "written-off");
-        (story.dismissal, story.way_out) = (Some(command), Some(whole_set));
+    // Refusals in several files of a set can only be given up together.
+    let needs_whole_set = facts.has_refused_siblings && facts.named.arrival == Arrival::Delivered;
+    let whole_set = record.conditions.set.as_ref().filter(|_| needs_whole_set).map(|set| JobRef { id: set.job, ..job });
+    let ended = whole_set.unwrap_or(job);
+    let give_up = Action::GiveUp { job: ended, has_rows: facts.named.has_ledger || whole_set.is_some() };
+    if whole_set.is_some() {
+        let command = command_line::command(&give_up).replace(command_line::ANY_ROWS_DECISION, "written-off");
+        (story.dismissal, story.way_out) = (Some(command), Some(give_up.clone()));
     }
     match verbs::retry(&facts, false) {
         Ok(_) if !advises_retry && is_about_beneath && !is_read_differently => {
             let advice = "Fix the cause, then retry it. That sends what was refused or not delivered in any of its files, and nothing else.";
             story.recommended = Some(Recommendation::new(&record, advice, Some(Action::Retry(job))));
-            story.way_out = Some(give_up);
+            story.way_out = Some(give_up.clone());
         }
         Err(why) if advises_retry => {
             story.next.retain(|step| !step.action.as_ref().is_some_and(is_retry));
@@ -56,15 +56,19 @@ pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> 
                 _ => wording::obstacle(why),
             };
             let ends = matches!(why, Obstacle::Retired | Obstacle::NameUsed);
-            story.recommended = Some(Recommendation::new(&record, advice, ends.then_some(give_up)));
+            story.recommended = Some(Recommendation::new(&record, advice, ends.then(|| give_up.clone())));
         }
         Ok(_) | Err(_) => {}
     }
     // A set cannot be given up while its last file may have arrived.
-    if let Some(Action::GiveUp { job: ended, .. }) = story.way_out
-        && waybill_store::find_job(pool, ended.id).await?.is_some_and(|job| job.status == Status::OutcomeUnknown)
+    if story.way_out.as_ref() == Some(&give_up)
+        && waybill_store::find_job(pool, ended.id).await?.is_some_and(|last| last.status == Status::OutcomeUnknown)
     {
         (story.dismissal, story.way_out) = (None, None);
+        if whole_set.is_some() && story.recommended.as_ref().is_some_and(|one| one.action == Some(give_up)) {
+            let advice = "First settle whether the last file of its set has arrived.";
+            story.recommended = Some(Recommendation::new(&record, advice, Some(Action::Explain(ended))));
+        }
     }
     Ok(story)
 }

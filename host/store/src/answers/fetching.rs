@@ -139,6 +139,9 @@ pub struct StoredContent {
 }
 
 /// Records a file, unless another round has done so. It has no content if it is too large to be fetched.
+///
+/// A refusal that a restore has lost keeps its time. An older file is dated before it, because an acceptance would otherwise
+/// seem to contradict that refusal.
 pub async fn add_answer(
     pool: &Pool,
     round: Round,
@@ -149,7 +152,12 @@ pub async fn add_answer(
     let query = sqlx::query!(
         "-- store::add_answer
          INSERT INTO answers AS known (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, upload_id, bytes, sha256)
-         SELECT gen_random_uuid(), tenant_id, id, $2, $3, $4, $5, $6, $7, $8 FROM destinations WHERE id = $1
+         SELECT gen_random_uuid(), tenant_id, id, $2, $3, $4,
+                least($5, (SELECT min(listed_at) - interval '1 microsecond' FROM answers AS lost
+                           WHERE destination_id = $1 AND needs_person AND outcome = 'unreadable' AND lost.rules IS NULL
+                             AND added_by IS NULL AND $4::bigint BETWEEN 0 AND listed_modified - 1)),
+                $6, $7, $8
+         FROM destinations WHERE id = $1
          ON CONFLICT (destination_id, name, listed_bytes, listed_modified) DO UPDATE
          SET upload_id = excluded.upload_id, bytes = excluded.bytes, sha256 = excluded.sha256 WHERE known.upload_id IS NULL",
         round.destination,
