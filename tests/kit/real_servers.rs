@@ -63,10 +63,16 @@ impl RealServers {
         self.run(&format!("waybill partner add {name} --format file --file-name '{{key}}.dat' {options}"))
     }
 
+    /// Waits until the host has loaded the bundle.
+    pub async fn serves(&self, name: &str) -> anyhow::Result<()> {
+        self.processes[0].logs(&format!("the bundle is served bundle=\"{name}\"")).await?;
+        Ok(())
+    }
+
     /// Adds a partner, checks it, and sends `content` as `NAME.dat`. Returns the job's story.
     pub async fn deliver(&self, name: &str, options: &str) -> anyhow::Result<CommandOutput> {
         self.add(name, options).says(0, &[]);
-        self.processes[0].logs(&format!("the bundle is served bundle=\"{name}\"")).await?;
+        self.serves(name).await?;
         self.ok(&format!("waybill partner check {name}"));
         let (job, completed) = self.send(name, name).await?;
         let story = self.ok(&format!("waybill job explain {job} --full"));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use waybill_remote::{ApiTrouble, RemoteError, WriteOutcome, Writer};
+use waybill_remote::{ApiTrouble, Refusal, RemoteError, WriteOutcome, Writer};
 use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
 use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::on_record::KeyHistory;
@@ -94,7 +94,9 @@ pub(super) async fn conclude(
         && gone.is_none()
         && (RemoteError::Refused { code: *code, text: String::new() }).needs_attention()
     {
-        let (who, hint) = if form.has_temporary() {
+        let (who, hint) = if Refusal::of_code(*code) == Some(Refusal::Absent) {
+            ("server", "; check that its folder exists")
+        } else if form.has_temporary() {
             ("server", "; if it holds new files to scan them, set `wait_before_publish_seconds`")
         } else {
             ("store", "")

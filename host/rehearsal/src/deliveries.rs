@@ -10,7 +10,7 @@ use super::kept_bytes::KeptBytes;
 use super::record::Outcome;
 use super::report::{Check, FaultReport};
 use super::runner::{CaseRunner, Run, UsedServer};
-use super::{Options, Progress, RehearsalError, checks, findings, injection};
+use super::{Options, Progress, RehearsalError, checks, findings, folders, injection};
 
 /// The number of concurrent deliveries. They mostly wait for loopback.
 const AT_ONCE: usize = 4;
@@ -39,6 +39,7 @@ pub(super) async fn deliver_all(
     let excluded = |fault| injection::excluded(fault, &runner.bundle.manifest.contract, &runner.case);
     let placed = planned.iter().filter(|(.., fault)| excluded(*fault).is_none()).count();
     options.tell(Progress::Case { name: &runner.case.name, deliveries: placed + sessions });
+    let missing_folder = Box::pin(folders::check(runner, files)).await?;
     let mut deliveries = Vec::new();
     for (index, file, fault) in planned {
         deliveries.push(async move {
@@ -71,6 +72,7 @@ pub(super) async fn deliver_all(
         }
     }
     all.checks.splice(..0, checks::beside(&runner.case, &plain_runs, options.bless)?);
+    all.checks.extend(missing_folder);
     Ok(all)
 }
 

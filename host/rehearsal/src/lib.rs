@@ -24,6 +24,7 @@ mod checks;
 mod deliveries;
 mod fault;
 mod findings;
+mod folders;
 mod golden;
 mod injection;
 mod junit;

@@ -96,6 +96,7 @@ impl LoadedBundle {
             password: self.own.path("password"),
             proofs: Mutex::new(BTreeMap::new()),
             members: OnceLock::new(),
+            provides_folders: false.into(),
         })
     }
 

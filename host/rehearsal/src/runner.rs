@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -56,6 +57,8 @@ pub(super) struct CaseRunner {
     pub proofs: Mutex<BTreeMap<Naming, ServerProof>>,
     /// The files of a set, once they are built. As in a host, their attempts send these bytes.
     pub members: OnceLock<Vec<KeptBytes>>,
+    /// The server also has the folders that depend on the delivery, because the plugin does not create them.
+    pub provides_folders: AtomicBool,
 }
 
 /// The server of a run that has ended, for the deliveries that follow it.
@@ -176,6 +179,9 @@ impl CaseRunner {
 
         let server = Arc::new(SftpServer::start(injection::behaviour(fault, naming, &names, &self.case)).await?);
         self.make_directories(&server, &names)?;
+        if let Some(name) = injection::foreign(fault, &names) {
+            make_folders(&server, name)?;
+        }
         injection::hide(&server, &self.case);
         let last = self.last(&server, &names)?;
         let faults = RecordFaults {
@@ -284,7 +290,7 @@ impl CaseRunner {
         Ok((record.kept().concluded.unwrap_or(unfinished), meter.calls()))
     }
 
-    fn names(&self, final_name: &str, job: &ClaimedJob) -> Result<Names, RehearsalError> {
+    pub fn names(&self, final_name: &str, job: &ClaimedJob) -> Result<Names, RehearsalError> {
         let manifest = &self.bundle.manifest;
         let attempt = job.attempt.to_string();
         Names::mint(&manifest.contract, Some(&manifest.names.temporary), final_name, &job.delivery_key, &attempt)
@@ -298,7 +304,7 @@ impl CaseRunner {
             return Ok(proof.clone());
         }
         let server = SftpServer::start(naming.behaviour()).await?;
-        self.make_directories(&server, names)?;
+        names.temporary.iter().try_for_each(|name| make_folders(&server, name))?;
         injection::hide(&server, &self.case);
         let destination = self.destination(server.port(), server.host_key(), Meter::default());
         let session = waybill_remote::Session::open(&destination.account(), &limits(PATIENCE)).await?;
@@ -310,22 +316,37 @@ impl CaseRunner {
         Ok(proof)
     }
 
-    /// Creates the folders of all names that may be written or read.
+    /// Creates the folders that the partner has before a delivery.
     fn make_directories(&self, server: &SftpServer, names: &Names) -> Result<(), RehearsalError> {
-        let written = [Some(&names.final_name), names.temporary.as_ref()].into_iter().flatten();
-        let beside = names.auxiliary.iter().map(|auxiliary| &auxiliary.name);
-        let mut paths: Vec<String> = written.chain(beside).cloned().collect();
-        let answers = self.bundle.manifest.contract.acknowledgment.iter().flat_map(contract::Acknowledgment::names);
-        paths.extend(answers.map(|(_, name)| name.to_string()));
-        paths.extend(self.case.acknowledgments.iter().map(|one| one.name.to_string()));
-        // A folder whose name is a pattern is created only when the partner has a file for it.
-        let plain = |path: &&String| !path.rsplit_once('/').is_some_and(|(folders, _)| folders.contains(['*', '{']));
-        paths.iter().filter(plain).try_for_each(|path| Ok(make_folders(server, path)?))
+        let mut paths = self.fixed_beginnings();
+        if self.provides_folders.load(Ordering::Relaxed) {
+            paths.extend(written_names(names).cloned());
+        }
+        paths.iter().try_for_each(|path| Ok(make_folders(server, path)?))
+    }
+
+    /// Each name that may be written or read, up to its first placeholder.
+    pub fn fixed_beginnings(&self) -> Vec<String> {
+        let manifest = &self.bundle.manifest;
+        let mut patterns = vec!["{final}".to_owned(), manifest.names.temporary.to_string()];
+        patterns.extend(manifest.contract.auxiliary.iter().map(|auxiliary| auxiliary.name.to_string()));
+        let answers = manifest.contract.acknowledgment.iter().flat_map(contract::Acknowledgment::names);
+        patterns.extend(answers.map(|(_, name)| name.to_string()));
+        patterns.extend(self.case.acknowledgments.iter().map(|one| one.name.to_string()));
+        let mut fixed = Vec::new();
+        for final_name in [true, false].into_iter().flat_map(|is_archive| manifest.final_patterns(is_archive)) {
+            for pattern in &patterns {
+                let pattern = pattern.replace("{final}", &final_name.to_string());
+                fixed.extend(pattern.split(['*', '{']).next().map(str::to_owned));
+            }
+        }
+        fixed
     }
 
     /// Puts the previous delivery's file under the reused final name.
     fn last(&self, server: &SftpServer, names: &Names) -> Result<Option<FileFacts>, RehearsalError> {
         let Some(bytes) = &self.case.last else { return Ok(None) };
+        make_folders(server, &names.final_name)?;
         server.put(&names.final_name, bytes.clone())?;
         let sha256 = Sha256(sha2::Sha256::digest(bytes).into());
         Ok(Some(FileFacts { name: names.final_name.clone(), bytes: bytes.len() as u64, sha256 }))
@@ -389,6 +410,12 @@ impl PartnerFile {
             (None, None) => Ok(()),
         }
     }
+}
+
+/// The final, the temporary and the auxiliary names.
+pub(super) fn written_names(names: &Names) -> impl Iterator<Item = &String> {
+    let beside = names.auxiliary.iter().map(|auxiliary| &auxiliary.name);
+    std::iter::once(&names.final_name).chain(&names.temporary).chain(beside)
 }
 
 /// Creates the missing parent folders of a name.

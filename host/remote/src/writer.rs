@@ -9,6 +9,7 @@ mod api;
 mod confirm;
 mod effects;
 mod fields;
+mod folder;
 
 use std::future::Future;
 use std::sync::atomic::AtomicBool;
@@ -228,6 +229,7 @@ impl Writer {
         self.require_folder()?;
         let grant = self.inner.gate().ask(call)?;
         self.run(|inner| async move {
+            inner.require_final_folder().await.inspect_err(|_| inner.gate().published(None))?;
             inner.commit_fence(grant).await?;
             inner.publish().instrument(tracing::info_span!("publish")).await
         })
@@ -279,7 +281,7 @@ impl Inner {
         };
         let uploaded = self.parts.session.upload_and_stat(&temporary, &self.parts.file, &self.parts.lost).await;
         *made = uploaded.as_ref().map_or_else(|failed| failed.may_exist, |_| true);
-        let uploaded = uploaded.map_err(|failed| failed.error);
+        let uploaded = uploaded.map_err(|failed| folder::explain_upload(failed, &temporary));
         self.upload.get_or_init(|| uploaded.clone().map(drop));
         let mut shown = uploaded?;
         if !self.parts.times.wait.is_zero() {

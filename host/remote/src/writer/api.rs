@@ -105,7 +105,7 @@ impl Writer {
         self.inner.is_new_content.store(true, Ordering::SeqCst);
     }
 
-    /// For the host: the first failure at an API that would also meet the destination's next job.
+    /// For the host: the first failure at an API, or a missing folder, that would also meet the destination's next job.
     pub fn api_trouble(&self) -> Option<&ApiTrouble> {
         self.inner.trouble.get()
     }

@@ -78,6 +78,8 @@ fn the_payment_examples_refuse_what_every_bank_refuses() -> anyhow::Result<()> {
         ("sepa", "R-1001", "INV_2026_7", Some("U+005F")),
         ("sepa", "R-1001", "R//1", Some("no //")),
         ("sepa", "Ltd", "<a@b.example>", Some("U+003C")),
+        ("sepa", "O.Neill Ltd", "Ó’Ñéíłl Łțđ", None),
+        ("sepa", "Dublin,IE", "Dublin,Ireland", Some("country")),
         ("nacha", "021000021", "12100024", Some("9 digits")),
         ("nacha", "021000021", "021000022", Some("check digit")),
         ("nacha", "1200.10", "0.00", Some("above zero")),

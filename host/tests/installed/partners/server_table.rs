@@ -190,7 +190,7 @@ async fn a_folder_that_nothing_creates_is_named_and_the_file_is_not_delivered() 
     ] {
         servers.ok(&format!(
             "WAYBILL_PARTNERS=new waybill partner add {name} --format file --file-name '{{key}}.dat' \
-                 --temporary-name '{{attempt}}.part' --tenant {name} {options}
+                 --temporary-name '{{attempt}}.part' --tenant 5f0c1a9e-0a1d-4f7e-8a51-a1de00000001 {options}
              PATH=/usr/bin; sed -i 's,{{key}}.dat,in/{{key}}/a.dat,; s,K-1.dat,in/K-1/a.dat,' new/*/partner.toml new/*/tests/*.toml
              mv new/{name} partners"
         ));

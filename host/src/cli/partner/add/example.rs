@@ -31,12 +31,13 @@ pub(super) struct Example {
     template: (&'static str, &'static str),
     /// The same for the days on which the bank is closed.
     pub calendar: Option<(&'static str, &'static str)>,
-    /// The builder's settings.
-    pub options: &'static [(&'static str, &'static str)],
+    /// The builder's settings, apart from `replace`.
+    options: &'static [(&'static str, &'static str)],
     details: &'static [Detail],
+    optional: Option<Optional>,
     /// The default name of the partner's answers, and the other lines of `[answers]`.
     answers: Option<(&'static str, &'static str)>,
-    /// A manifest that ends with a reader of returns, whose first key is its `name`.
+    /// A manifest that has the setting `replace`, and ends with a reader of returns whose first key is its `name`.
     returns: Option<&'static str>,
     /// Made-up rows, as CSV.
     pub test_rows: &'static str,
@@ -48,6 +49,47 @@ struct Detail {
     what: &'static str,
     sample: &'static str,
 }
+
+/// Details that can be left out together. The first one is asked for first, and the others only if it was given.
+struct Optional {
+    details: &'static [Detail],
+    /// How many of them, from the first, are needed as soon as any is given.
+    needed: usize,
+    /// What the template gets in place of one that is left out.
+    assumed: &'static str,
+    /// What to say if all are left out.
+    warning: &'static str,
+}
+
+const ADDRESS: Optional = Optional {
+    details: &[
+        Detail { option: "town", what: "your company's town, for payments outside the EEA", sample: "Hamburg" },
+        Detail { option: "country", what: "its country, in two letters", sample: "DE" },
+        Detail { option: "postcode", what: "its postcode", sample: "20457" },
+        Detail { option: "street", what: "its street", sample: "Hafenstrasse" },
+        Detail { option: "building", what: "its building number", sample: "12" },
+    ],
+    needed: 2,
+    assumed: "",
+    warning: "The files do not have your address, because no --option town=… was given. A payment to or from a country \
+              outside the EEA, such as Switzerland or the UK, needs it. Unless your bank adds it, fill in `office` in \
+              pain.001.xml.j2.",
+};
+
+const DESCRIPTION: Optional = Optional {
+    details: &[Detail {
+        option: "description",
+        what: "the entry description, in at most 10 characters (wages need PAYROLL)",
+        sample: "PAYROLL",
+    }],
+    needed: 1,
+    assumed: "PAYMENT",
+    warning: "The entry description is PAYMENT, because no --option description=… was given. For wages, Nacha's rules \
+              require PAYROLL: set `description` in ach.txt.j2.",
+};
+
+const NO_ZONE: &str = "Dates are in UTC, because no --time-zone was given, so payments can be dated a banking day early \
+                       or late. Set `time_zone` in destinations.toml to your bank's zone.";
 
 pub(super) static EXAMPLES: [Example; 3] = [
     Example {
@@ -63,16 +105,13 @@ pub(super) static EXAMPLES: [Example; 3] = [
         currency: Some("EUR"),
         template: ("pain.001.xml.j2", bundled!("sepa/pain.001.xml.j2")),
         calendar: Some(("days-off.txt", bundled!("sepa/days-off.txt"))),
-        options: &[
-            ("format", "xml"),
-            ("replace", "ä=ae, ö=oe, ü=ue, Ä=Ae, Ö=Oe, Ü=Ue, ß=ss, &=+"),
-            ("encoding", "us-ascii"),
-        ],
+        options: &[("format", "xml"), ("encoding", "us-ascii")],
         details: &[
             Detail { option: "sender", what: "your company's name", sample: "Alder Trading GmbH" },
             Detail { option: "iban", what: "the IBAN of the account that pays", sample: "DE89370400440532013000" },
             Detail { option: "bic", what: "the BIC of its bank", sample: "COBADEFFXXX" },
         ],
+        optional: Some(ADDRESS),
         answers: Some((
             "status/*.xml",
             "builtin = \"pain002\"\nperiod_seconds = 604800\ntie_by = [\"reference\"]\n\
@@ -101,6 +140,7 @@ pub(super) static EXAMPLES: [Example; 3] = [
             Detail { option: "bank", what: "your bank's name, in at most 23 characters", sample: "EXAMPLE BANK" },
             Detail { option: "routing", what: "your bank's routing number", sample: "091000019" },
         ],
+        optional: Some(DESCRIPTION),
         answers: None,
         returns: Some(bundled!("nacha/partner.toml")),
         test_rows: bundled!("nacha/tests/rows/payments.csv"),
@@ -117,6 +157,7 @@ pub(super) static EXAMPLES: [Example; 3] = [
             Detail { option: "sender_id", what: "your interchange id", sample: "ALDER" },
             Detail { option: "receiver_id", what: "the partner's interchange id", sample: "HARBOR" },
         ],
+        optional: None,
         answers: Some(("out/*.997", "builtin = \"x12\"\nperiod_seconds = 86400\ntie_by = [\"serial\"]")),
         returns: None,
         test_rows: bundled!("x12/tests/rows/stock.csv"),
@@ -126,6 +167,35 @@ pub(super) static EXAMPLES: [Example; 3] = [
 impl Example {
     pub fn named(name: &str) -> Option<&'static Self> {
         EXAMPLES.iter().find(|example| example.name == name)
+    }
+
+    /// The builder's settings.
+    pub fn settings<'a>(&self) -> Vec<(&'a str, &'a str)> {
+        self.options.iter().copied().chain(self.replacements().map(|all| ("replace", all))).collect()
+    }
+
+    fn replacements(&self) -> Option<&'static str> {
+        self.returns?.split_once("\nreplace = \"\"\"\n")?.1.split("\"\"\"").next()
+    }
+
+    /// Writes a detail in the bank's letters. The builder applies `replace` only to rows.
+    fn in_plain_letters(&self, text: &str) -> String {
+        let entries = self.replacements().unwrap_or_default().split([',', '\n']);
+        let pairs = entries.filter_map(|entry| entry.trim().split_once('='));
+        pairs
+            .filter(|(from, _)| !from.starts_with("U+"))
+            .fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
+    }
+
+    fn all_details(&self) -> impl Iterator<Item = &Detail> {
+        self.details.iter().chain(self.optional.iter().flat_map(|optional| optional.details))
+    }
+
+    /// Says what was assumed, and may be wrong for a real bank.
+    pub fn warnings(&self, options: &[(String, String)], has_zone: bool) -> Vec<&'static str> {
+        let left_out = self.optional.iter().filter(|optional| !optional.is_given(options));
+        let zone = (self.calendar.is_some() && !has_zone).then_some(NO_ZONE);
+        left_out.map(|optional| optional.warning).chain(zone).collect()
     }
 
     /// Says which columns the query must return.
@@ -148,7 +218,7 @@ impl Example {
     pub fn takes(&self, option: &str) -> bool {
         (option == ANSWERS && self.answers.is_some())
             || (option == RETURNS && self.returns.is_some())
-            || self.details.iter().any(|detail| detail.option == option)
+            || self.all_details().any(|detail| detail.option == option)
     }
 
     /// Asks for the details that no option has given.
@@ -162,6 +232,9 @@ impl Example {
         for detail in open {
             let value = prompt.require(&format!("What is {}?", detail.what), "", any_text)?;
             options.push((detail.option.to_owned(), value));
+        }
+        if let Some(optional) = &self.optional {
+            optional.ask(options, prompt)?;
         }
         if let Some((name, _)) = self.answers.filter(|_| lacks(options, ANSWERS)) {
             let question = format!("What are the partner's answers called, below that folder? (or `none`) [{name}]");
@@ -212,8 +285,10 @@ impl Example {
         // A JSON string is also a string of the template's language. One pass, so that no value is taken for a sample.
         let quoted = |text: &str| serde_json::Value::from(text).to_string();
         let prefix = format!("{:.20}-", partner.to_uppercase());
-        let value_of = |sample: &str| match self.details.iter().find(|detail| detail.sample == sample) {
-            Some(detail) => given(options, detail.option).map(quoted),
+        let value_of = |sample: &str| match self.all_details().find(|detail| detail.sample == sample) {
+            Some(detail) => given(options, detail.option)
+                .or_else(|| self.optional.as_ref()?.assumed_for(sample))
+                .map(|value| quoted(&self.in_plain_letters(value))),
             None => (sample == "ALDER-").then(|| quoted(&prefix)),
         };
         let template =
@@ -223,6 +298,36 @@ impl Example {
             });
         let calendar = self.calendar.map(|(name, text)| (name, text.to_owned()));
         Ok([(self.template.0, template.into_owned())].into_iter().chain(calendar).collect())
+    }
+}
+
+impl Optional {
+    fn is_given(&self, options: &[(String, String)]) -> bool {
+        self.details.iter().any(|detail| given(options, detail.option).is_some())
+    }
+
+    fn assumed_for(&self, sample: &str) -> Option<&'static str> {
+        self.details.iter().any(|detail| detail.sample == sample).then_some(self.assumed)
+    }
+
+    fn ask(&self, options: &mut Vec<(String, String)>, prompt: Prompt) -> anyhow::Result<()> {
+        let was_given = self.is_given(options);
+        let default = if self.assumed.is_empty() { "none" } else { self.assumed };
+        for (place, Detail { option, what, .. }) in self.details.iter().enumerate() {
+            let is_begun = self.is_given(options);
+            let value = if given(options, option).is_some() {
+                None
+            } else if is_begun && place < self.needed {
+                let missing = format!("the example also needs:\n  --option {option}=…  {what}");
+                Some(prompt.require(&format!("What is {what}?"), &missing, any_text)?)
+            } else if !was_given && (is_begun || place == 0) {
+                prompt.ask(&format!("What is {what}? [{default}]"), any_text)?.filter(|value| value != "none")
+            } else {
+                None
+            };
+            options.extend(value.map(|value| ((*option).to_owned(), value)));
+        }
+        Ok(())
     }
 }
 

@@ -15,7 +15,7 @@
       <CtrlSum>1200.30</CtrlSum>
       <PmtTpInf><SvcLvl><Cd>SEPA</Cd></SvcLvl></PmtTpInf>
       <ReqdExctnDt><Dt>2026-04-07</Dt></ReqdExctnDt>
-      <Dbtr><Nm>Alder Trading GmbH</Nm></Dbtr>
+      <Dbtr><Nm>Alder Trading GmbH</Nm><PstlAdr><StrtNm>Hafenstrasse</StrtNm><BldgNb>12</BldgNb><PstCd>20457</PstCd><TwnNm>Hamburg</TwnNm><Ctry>DE</Ctry></PstlAdr></Dbtr>
       <DbtrAcct><Id><IBAN>DE89370400440532013000</IBAN></Id></DbtrAcct>
       <DbtrAgt><FinInstnId><BICFI>COBADEFFXXX</BICFI></FinInstnId></DbtrAgt>
       <ChrgBr>SLEV</ChrgBr>
@@ -29,7 +29,7 @@
       <CdtTrfTxInf>
         <PmtId><EndToEndId>R-1002</EndToEndId></PmtId>
         <Amt><InstdAmt Ccy="EUR">0.20</InstdAmt></Amt>
-        <Cdtr><Nm>O&apos;Neill Ltd</Nm></Cdtr>
+        <Cdtr><Nm>O&apos;Neill Ltd</Nm><PstlAdr><StrtNm>St John&apos;s Road</StrtNm><BldgNb>7</BldgNb><TwnNm>Dublin</TwnNm><Ctry>IE</Ctry></PstlAdr></Cdtr>
         <CdtrAcct><Id><IBAN>IE29AIBK93115212345678</IBAN></Id></CdtrAcct>
       </CdtTrfTxInf>
     </PmtInf>
