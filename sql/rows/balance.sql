@@ -351,7 +351,7 @@ REVOKE ALL ON FUNCTION claim_balance FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION claim_balance TO waybill_worker;
 
 CREATE FUNCTION record_balance(
-    destination uuid, queries text, said text, failed boolean, batches bigint[], not_run text
+    destination uuid, queries text, said text, failed boolean, batches bigint[], not_run text, counted jsonb
 ) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
@@ -365,11 +365,15 @@ BEGIN
         GROUP BY record_id
     ) AS reached
     WHERE known.id = reached.record_id AND reached.horizon < checked_since AND NOT failed;
-    INSERT INTO row_balances AS last
-    VALUES (destination, clock_timestamp() + interval '1 day', queries, clock_timestamp(), said, failed, not_run)
+    INSERT INTO row_balances AS last (
+        destination_id, due_at, query_digest, ended_at, sentence, has_failed, why_incomplete, figures
+    )
+    VALUES (
+        destination, clock_timestamp() + interval '1 day', queries, clock_timestamp(), said, failed, not_run, counted
+    )
     ON CONFLICT (destination_id) DO UPDATE
     SET due_at = CASE WHEN failed THEN last.due_at ELSE excluded.due_at END, ended_at = excluded.ended_at,
-        sentence = said, has_failed = failed, why_incomplete = not_run;
+        sentence = said, has_failed = failed, why_incomplete = not_run, figures = counted;
 END $$;
 COMMENT ON FUNCTION record_balance IS 'Keeps the result of a destination''s balance.';
 REVOKE ALL ON FUNCTION record_balance FROM PUBLIC;

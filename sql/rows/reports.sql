@@ -188,6 +188,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
             WHERE destination_id = destination AND retired_at IS NULL
         ),
         'balanced_at', (SELECT ended_at FROM row_balances WHERE destination_id = destination),
+        'balance_figures', coalesce((SELECT figures FROM row_balances WHERE destination_id = destination), '[]'),
         'balance', (SELECT sentence FROM row_balances WHERE destination_id = destination)
     )
 $$;

@@ -165,7 +165,11 @@ export async function approval(page) {
   assert.match(await steps(page).innerText(), /^Built.*Approved\s+waits.*Delivered\s+not yet\s*$/s);
   const checksum = await page.locator('#kept .checksum').innerText();
   await sees(page.locator('#kept'), '2 rows');
-  await accessible(page);
+  await page.setViewportSize({ width: 390, height: 660 });
+  await sees(page.getByRole('region', { name: 'Approval' }), 'Jürg');
+  const button = await page.getByRole('button', { name: 'Approve…' }).boundingBox();
+  assert(button.y + button.height < 660, 'Approve is on the first screen of a phone');
+  await fitsEachScreen(page, 'approval');
   await press(page, 'Show the rows');
   await sees(page.getByRole('dialog').getByRole('table'), 'Jürg');
   await sees(page.getByRole('dialog'), '2,Jürg');
@@ -442,6 +446,7 @@ export async function balance(page) {
   await page.goto('/partners/acme');
   await act(page, 'Balance now', {}, /1 older than a run looks back/);
   await page.reload();
+  await sees(page.getByRole('figure'), /1 owed\s*7 EUR/);
   await press(page, 'List the owed rows');
   await sees(page.getByRole('dialog'), 'a balance or a release');
   await accessible(page);
@@ -459,10 +464,9 @@ export async function answers(page) {
   await follow(page, 'monday');
   await sees(page, 'Answers: 1,998 of 2,000 accepted');
   await fitsEachScreen(page, 'answered-job');
-  await follow(page, 'Show what was not accepted');
+  // A refresh keeps the rows. The test then finds only one reading of them in the audit.
+  for (const _ of [1, 2]) await page.waitForResponse(/shown=refused/);
   await sees(page.getByRole('row', { name: /R-7/ }), 'Closed & <b>gone');
-  await fitsEachScreen(page, 'refused-rows');
-  await follow(page, 'Open the job');
   await press(page, 'Retry the refused rows…');
   await confirm(page, { Reason: 'They have new accounts' }, /gets its 2 refused rows/);
   await page.goto('/partners/acme');

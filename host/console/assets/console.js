@@ -34,8 +34,12 @@ async function refresh(isWanted = () => true) {
   if (!isWanted()) return;
   const own = ++latestRefresh;
   const stale = document.getElementById('stale');
+  // Each reading of these parts is in the audit, so the host leaves them empty, and they stay as they are.
+  const audited = document.querySelectorAll('[data-audited]');
+  const address = new URL(location.href);
+  for (const { id } of audited) address.searchParams.append('shown', id);
   try {
-    const response = await fetch(location.href, { signal: AbortSignal.timeout(20_000) });
+    const response = await fetch(address, { signal: AbortSignal.timeout(20_000) });
     const fresh = parse(await response.text());
     if (own !== latestRefresh || !isWanted()) return;
     if (!response.ok || fresh.getElementById('sign-in')) {
@@ -44,6 +48,7 @@ async function refresh(isWanted = () => true) {
       );
       return;
     }
+    for (const part of audited) fresh.getElementById(part.id)?.replaceWith(part.cloneNode(true));
     for (const part of document.querySelectorAll('[data-live]')) {
       const next = fresh.getElementById(part.id);
       if (next)
@@ -83,7 +88,7 @@ const newKey = () => crypto.getRandomValues(new Uint32Array(4)).join('-');
 /** Shows what the form of a verb would do, once its choices are made. @param {HTMLFormElement} form */
 function showPlan(form) {
   const place = form.querySelector('.plan');
-  if (!place || form.querySelector('select:invalid, [type=radio]:invalid')) return;
+  if (!place || form.querySelector(':is(select, [type=radio], [type=checkbox]):invalid')) return;
   const body = fieldsOf(form);
   body.delete('confirm');
   body.set('dry_run', 'on');
@@ -92,6 +97,11 @@ function showPlan(form) {
     .then(() => fetch(form.action, { method: 'POST', body, headers: { 'Idempotency-Key': newKey() } }))
     .then((response) => (response.ok ? response.text() : Promise.reject(response.status)))
     .then((html) => place.replaceChildren(...parse(html).body.childNodes))
+    .then(() => {
+      // A plan or a refusal can ask for a field that is folded away.
+      if (form.querySelector('.bad') || place.textContent?.includes('--cannot-upload'))
+        form.querySelector('details')?.setAttribute('open', '');
+    })
     .catch(() => place.replaceChildren('The host has not said what this would do.'));
 }
 

@@ -267,7 +267,7 @@ fn preview(visit: &Visit<'_>, preview: &Preview) -> Markup {
 
 fn kept_previews(visit: &Visit<'_>, previews: &Previews) -> Markup {
     html! {
-        (crate::pages::for_approver(previews))
+        (crate::pages::for_approver(visit, previews))
         @for file in &previews.files {
             p { b { code { (file.name) } } small { (file.size()) ", SHA-256 " code.checksum { (file.sha256) } } }
             (first_lines(visit, file.lines.as_deref(), file.has_more, &file.notes))

@@ -65,26 +65,30 @@ pub fn plain_page(title: &str, body: &Markup) -> String {
 pub(crate) fn framed(visit: &Visit<'_>, path: &str, page: &Page) -> String {
     let sections = [
         ("/", "Today", "t", true),
-        ("/jobs", "Jobs", "j", true),
+        (visit.jobs_path(), "Jobs", "j", true),
         ("/partners", "Partners", "p", true),
         ("/charts", "Charts", "c", visit.may::<overview::ShowStatistics>()),
         ("/audit", "Audit", "a", visit.may::<audit::ReadAudit>()),
         ("/system", "System", "s", visit.may::<installation::ListHosts>()),
         ("/new", "New job", "n", visit.may::<job_changes::CreateJob>()),
     ];
+    let address = |to: &str| match to {
+        "/partners" if visit.spans_tenants => "/tenants#partners".to_owned(),
+        _ => visit.link(to, &[]),
+    };
     let body = html! {
         a.skip href="#main" { "Skip to the content" }
         header.bar {
-            (brand(&visit.link("/", &[])))
+            (brand("/"))
             nav aria-label="Sections" {
                 @for (to, name, key, _) in sections.iter().filter(|section| section.3) {
-                    a href=(visit.link(to, &[])) data-key=(key) aria-current=[(path.split('/').nth(1) == to.get(1..)).then_some("page")] { (name) }
+                    a href=(address(to)) data-key=(key) aria-current=[(path.split('/').nth(1) == to.get(1..)).then_some("page")] { (name) }
                 }
             }
             @if let Some(tenant) = visit.tenant.filter(|_| visit.tenants.len() > 1) {
                 details.menu {
-                    summary { @if path == "/tenants" { "All tenants" } @else { "Tenant: " (visit.tenant_name(tenant)) } }
-                    div { a href="/tenants" { "All tenants" } @for one in &visit.tenants { a href={ "/" (path.split('/').nth(1).filter(|page| *page != "tenants").unwrap_or_default()) "?tenant=" (one.tenant) } { (visit.tenant_name(one.tenant)) } } }
+                    summary { @if visit.spans_tenants { "All tenants" } @else { "Tenant: " (visit.tenant_name(tenant)) } }
+                    div { a href="/" { "All tenants" } @for one in visit.tenants.iter() { a href={ "/" (path.split('/').nth(1).filter(|page| *page != "tenants").unwrap_or_default()) "?tenant=" (one.tenant) } { (visit.tenant_name(one.tenant)) } } }
                 }
             }
             @if let Some(seconds) = page.refresh_seconds { button #live.quiet data-seconds=(seconds) { "Pause updates" } }

@@ -1,5 +1,7 @@
 //! One request for a page or an action: who asks, about which tenant, in which time zone.
 
+use std::sync::Arc;
+
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 use waybill_api::requests::installation::{ListTenants, Tenant};
@@ -11,20 +13,23 @@ use waybill_rules::zone::Zone;
 pub(crate) type Result<T> = std::result::Result<T, OperationError>;
 
 /// What a browser keeps in its cookies.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Preferences {
     pub zone: Zone,
     pub theme: Option<String>,
 }
 
+#[derive(Clone)]
 pub struct Visit<'a> {
     pub(crate) gateway: &'a Gateway,
     pub(crate) caller: Caller,
     pub(crate) preferences: Preferences,
     pub(crate) parameters: Vec<(String, String)>,
-    pub(crate) tenants: Vec<Tenant>,
+    pub(crate) tenants: Arc<[Tenant]>,
     /// None in an installation without partners.
     pub(crate) tenant: Option<Uuid>,
+    /// The page is about every tenant that the visitor may see. `tenant` is then the first of them.
+    pub(crate) spans_tenants: bool,
 }
 
 impl<'a> Visit<'a> {
@@ -33,8 +38,16 @@ impl<'a> Visit<'a> {
         if parameters.iter().any(|(name, value)| name.contains('\0') || value.contains('\0')) {
             return Err(OperationError::invalid("a text has the character NUL"));
         }
-        let mut visit = Self { gateway, caller, preferences, parameters, tenants: Vec::new(), tenant: None };
-        visit.tenants = visit.ask(ListTenants {}).await?;
+        let mut visit = Self {
+            gateway,
+            caller,
+            preferences,
+            parameters,
+            tenants: Arc::default(),
+            tenant: None,
+            spans_tenants: false,
+        };
+        visit.tenants = visit.ask(ListTenants {}).await?.into();
         let wanted = visit.parameter("tenant");
         let found = visit.tenants.iter().find(|one| {
             wanted.as_ref().is_none_or(|wanted| one.names.contains(wanted) || one.tenant.to_string() == *wanted)
@@ -61,6 +74,23 @@ impl<'a> Visit<'a> {
         }
     }
 
+    /// Makes the page one about all tenants, unless its address names a tenant or a destination.
+    pub(crate) fn span_tenants(&mut self) {
+        self.spans_tenants = self.tenants.len() > 1
+            && self.caller.grants.destinations().is_none()
+            && ["tenant", "destination"].iter().all(|name| self.parameter(name).is_none());
+    }
+
+    /// The same visit, for the links and forms of a row that belongs to this tenant.
+    pub(crate) fn within(&self, tenant: Uuid) -> Self {
+        Self { tenant: Some(tenant), spans_tenants: false, ..self.clone() }
+    }
+
+    /// The tenant that links and requests name. On a page about all tenants they name none.
+    pub(crate) fn named_tenant(&self) -> Option<Uuid> {
+        self.tenant.filter(|_| !self.spans_tenants)
+    }
+
     /// A parameter of the request. `None` if it is missing or blank.
     pub(crate) fn parameter(&self, name: &str) -> Option<String> {
         self.parameters
@@ -74,17 +104,11 @@ impl<'a> Visit<'a> {
         Ok(serde_json::from_value(self.gateway.perform(call).await?)?)
     }
 
-    /// Asks for a list that covers every tenant that the visitor may see.
-    pub(crate) async fn ask_all_tenants<O: Operation>(&self, request: O) -> Result<O::Answer> {
-        let call = Call { tenant: None, ..self.call(O::ROUTE.name, serde_json::from_value(json!(request))?) };
-        Ok(serde_json::from_value(self.gateway.perform(call).await?)?)
-    }
-
     pub(crate) fn call(&self, operation: &'static str, input: Map<String, Value>) -> Call {
         Call {
             operation,
             input,
-            tenant: self.tenant.map(|id| id.to_string()),
+            tenant: self.named_tenant().map(|id| id.to_string()),
             idempotency_key: None,
             caller: self.caller.clone(),
         }
@@ -112,7 +136,7 @@ impl<'a> Visit<'a> {
         let mut query = url::form_urlencoded::Serializer::new(String::new());
         query
             .extend_pairs(parameters.iter().filter(|(_, value)| !value.is_empty()))
-            .extend_pairs(self.tenant.map(|id| ("tenant", id.to_string())));
+            .extend_pairs(self.named_tenant().map(|id| ("tenant", id.to_string())));
         format!("{path}?{}", query.finish())
     }
 
@@ -129,7 +153,12 @@ impl<'a> Visit<'a> {
         self.link(&format!("/partners/{destination}"), &[("tab", tab)])
     }
 
+    /// The page that lists and searches jobs.
+    pub(crate) const fn jobs_path(&self) -> &'static str {
+        if self.spans_tenants { "/tenants" } else { "/jobs" }
+    }
+
     pub(crate) fn search_link(&self, search: &str) -> String {
-        self.link("/jobs", &[("q", search)])
+        self.link(self.jobs_path(), &[("q", search)])
     }
 }

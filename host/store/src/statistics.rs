@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
+use time::OffsetDateTime;
 use uuid::Uuid;
 
 use crate::database::error::StoreError;
@@ -12,12 +13,38 @@ use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::timestamp::Timestamp;
 
+pub const MOST_DESTINATIONS: u8 = 50;
+
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Statistics {
     /// The jobs that are not settled, by state, however old they are.
     pub open: BTreeMap<String, u32>,
     pub oldest_queued: Option<OldestQueued>,
+    /// The last one contains the present time.
     pub intervals: Vec<Interval>,
+    /// At most 50 destinations that got files, beginning with the one whose file took longest.
+    #[serde(default)]
+    pub destinations: Vec<DestinationStatistics>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct DestinationStatistics {
+    pub destination: Uuid,
+    pub name: String,
+    /// Only those with a delivered file.
+    pub intervals: Vec<DeliveredInInterval>,
+}
+
+/// The delivered files of one destination whose jobs were created in an interval.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct DeliveredInInterval {
+    /// Its place among all intervals, counted from 0.
+    pub interval: usize,
+    pub files: u64,
+    /// Without resends. Null if no file has a count.
+    pub rows: Option<u64>,
+    /// The longest time from due to published.
+    pub longest_seconds: f64,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -44,8 +71,8 @@ impl Interval {
     }
 }
 
-/// The last interval ends now.
-pub async fn read(pool: &Pool, tenant: Uuid, intervals: i32, minutes: i32) -> Result<Statistics, StoreError> {
-    let query = sqlx::query_file_scalar!("src/statistics.sql", tenant, intervals, minutes);
+/// `bounds` has the start of each interval, and then the end of the last.
+pub async fn read(pool: &Pool, tenant: Uuid, bounds: &[OffsetDateTime]) -> Result<Statistics, StoreError> {
+    let query = sqlx::query_file_scalar!("src/statistics.sql", tenant, bounds, i64::from(MOST_DESTINATIONS));
     Ok(run!(pool, "statistics", query.fetch_one)?.0)
 }

@@ -1,18 +1,38 @@
 -- store::statistics
+-- A file is due at its scheduled time, however late its job was created, and at its deadline at the latest. A retry, a piece
+-- and a file of a set are due when the first job of their delivery was.
+WITH timed AS NOT MATERIALIZED (
+    SELECT job.*, least(
+        CASE WHEN first_id = job.id THEN coalesce(occurrence, greatest(created_at, not_before))
+             ELSE (SELECT coalesce(occurrence, greatest(created_at, not_before)) FROM export_jobs WHERE id = first_id) END,
+        (SELECT deadline FROM deliveries WHERE original_job_id = first_id AND deadline IS NOT NULL)) AS due_at
+    FROM export_jobs AS job, LATERAL (SELECT coalesce(piece_of, member_of, replaces_job_id, job.id) AS first_id) AS origin
+    WHERE tenant_id = $1
+), delivered AS (
+    SELECT destination_id, width_bucket(created_at, $2::timestamptz[]) - 1 AS place, count(*) AS files,
+           sum(row_count) FILTER (WHERE resends IS NULL) AS rows,
+           greatest(extract(epoch FROM max(publish_intended_at - due_at)), 0) AS delay
+    FROM timed WHERE created_at >= ($2::timestamptz[])[1] AND created_at < $2[cardinality($2)] AND status = 'Completed' AND publish_intended_at IS NOT NULL
+    GROUP BY 1, 2
+)
 SELECT jsonb_build_object(
     'open', (SELECT coalesce(jsonb_object_agg(status, count), '{}')
              FROM (SELECT status, count(*) FROM export_jobs
                    WHERE tenant_id = $1 AND status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown') GROUP BY status) AS open),
     'oldest_queued', (
-        SELECT jsonb_build_object('job', id, 'seconds', extract(epoch FROM clock_timestamp() - greatest(created_at, not_before)))
-        FROM export_jobs WHERE tenant_id = $1 AND status = 'Queued' AND coalesce(not_before <= clock_timestamp(), true)
+        SELECT jsonb_build_object('job', id, 'seconds', extract(epoch FROM greatest(clock_timestamp() - due_at, '0')))
+        FROM timed WHERE status = 'Queued' AND coalesce(not_before <= clock_timestamp(), true)
         ORDER BY created_at LIMIT 1),
+    'destinations', ARRAY(
+        SELECT jsonb_build_object('destination', id, 'name', name, 'intervals', jsonb_agg(
+            jsonb_build_object('interval', place, 'files', files, 'rows', rows, 'longest_seconds', delay) ORDER BY place))
+        FROM delivered JOIN destinations ON id = destination_id
+        WHERE id = ANY (ARRAY(SELECT destination_id FROM delivered GROUP BY 1 ORDER BY max(delay) DESC, 1 LIMIT $3))
+        GROUP BY id, name ORDER BY max(delay) DESC, name),
     'intervals', ARRAY(
         SELECT jsonb_build_object('start', start, 'jobs', others.jobs || jsonb_build_object('Completed', total.count - others.sum),
                                   'median_seconds', took[1], 'p95_seconds', took[2])
-        FROM (SELECT statement_timestamp() - make_interval(mins => $3 * ago) AS start,
-                     statement_timestamp() - make_interval(mins => $3 * (ago - 1)) AS stop
-              FROM unnest(ARRAY(SELECT generate_series(1, $2))) AS ago) AS bounds,
+        FROM unnest($2[1:cardinality($2) - 1], $2[2:]) AS bounds (start, stop),
         LATERAL (SELECT count(*) FROM export_jobs WHERE tenant_id = $1 AND created_at >= start AND created_at < stop) AS total,
         LATERAL (SELECT jsonb_object_agg(state, count) AS jobs, sum(count)
                  FROM unnest('{Queued,Running,Delivering,Canceled,Rejected,Stopped,Failed,OutcomeUnknown}'::text[]) AS state,
@@ -20,8 +40,8 @@ SELECT jsonb_build_object(
                           WHERE tenant_id = $1 AND status = state AND status <> 'Completed'
                             AND created_at >= start AND created_at < stop) AS one) AS others,
         LATERAL (SELECT percentile_cont('{0.5,0.95}'::float8[])
-                            WITHIN GROUP (ORDER BY extract(epoch FROM publish_intended_at - greatest(created_at, not_before))) AS took
-                 FROM (SELECT * FROM export_jobs WHERE tenant_id = $1 AND created_at >= start AND created_at < stop
+                            WITHIN GROUP (ORDER BY extract(epoch FROM greatest(publish_intended_at - due_at, '0'))) AS took
+                 FROM (SELECT * FROM timed WHERE created_at >= start AND created_at < stop
                        ORDER BY created_at DESC LIMIT 200) AS sample
-                 WHERE status = 'Completed') AS durations
+                 WHERE status = 'Completed' AND publish_intended_at IS NOT NULL) AS durations
         ORDER BY start)) AS "statistics!: Json<Statistics>"

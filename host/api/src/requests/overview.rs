@@ -2,7 +2,8 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use waybill_operations::owed::attention;
+use waybill_operations::owed::{attention, last_days};
+use waybill_operations::times;
 use waybill_rules::access::AccessRole;
 use waybill_store::{self as store};
 
@@ -24,12 +25,14 @@ impl Operation for ListConcerns {
     }
 }
 
-/// Count a tenant's jobs by state and over time.
+/// Count a tenant's jobs by state and over time, with the rows and delays of each destination.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ShowStatistics {
     #[serde(default)]
     pub period: Period,
+    /// Where days and hours begin, such as `Europe/Berlin`. By default UTC.
+    pub time_zone: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
@@ -46,11 +49,12 @@ impl Operation for ShowStatistics {
     const ROUTE: Route = Route::get("job.statistics", "/statistics");
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let (intervals, minutes) = match self.period {
-            Period::Hour => (30, 2),
-            Period::Day => (24, 60),
-            Period::Month => (30, 24 * 60),
+        let (zone, now) = (times::zone(self.time_zone)?, store::owed::days::present(&context.pool).await?.now);
+        let bounds = match self.period {
+            Period::Hour => last_days::clock_bounds(&zone, now, 30, 2),
+            Period::Day => last_days::clock_bounds(&zone, now, 24, 60),
+            Period::Month => last_days::day_bounds(&zone, now)?,
         };
-        Ok(store::statistics::read(&context.pool, context.tenant, intervals, minutes).await?)
+        Ok(store::statistics::read(&context.pool, context.tenant, &bounds).await?)
     }
 }

@@ -1,6 +1,6 @@
 //! The partners' answers: their list, the page of one, and their cards on the pages of a job and a destination.
-//!
-//! Pages that refresh themselves have no content of an answer. The rows have a page of their own, which is in the audit.
+
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use maud::{Markup, html};
 use serde_json::json;
@@ -21,13 +21,15 @@ use waybill_store::answers::read::{AnswerPart, AnswerState, FetchedAnswer, RowVe
 use super::answer_forms;
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
-use crate::widgets::card;
 use crate::widgets::form::{Form, check};
 use crate::widgets::table::{Cell, Table, pager, pages};
 use crate::widgets::text::{prose, time};
+use crate::widgets::{audited, card};
 
 /// A destination's page has this many of its answers.
 const LATEST: u16 = 5;
+/// A job's page has this many of the rows that were not accepted.
+const FIRST_REFUSED: u16 = 10;
 
 fn link(visit: &Visit<'_>, answer: impl std::fmt::Display) -> String {
     visit.link(&format!("/answers/{answer}"), &[])
@@ -163,26 +165,38 @@ pub(super) async fn of_job(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup
             Cell::text(&part_in_words(one)),
         ]
     };
+    let refused = if standing.has_rows_to_list && visit.may::<ListRefusedRows>() {
+        let version =
+            BuildHasherDefault::<DefaultHasher>::default().hash_one(json!([standing.summary, answered.answers]).to_string());
+        audited(visit, &format!("refused-{version}"), first_refused(visit, job)).await
+    } else {
+        html! { small { "Seeing which rows were not accepted, and why, needs the role downloader." } }
+    };
     Ok(html! {
+        @if standing.has_rows_to_list { section #refused.card { h2 { "Rows that were not accepted" } (refused) } }
         section #answers.card {
             h2 { "Answers: " (standing.summary) }
             (Table::new(["Fetched", "File", "Says", "How"], answered.answers.iter().map(row)).markup(""))
             @if let Some(answer) = standing.answer_with_differences.or(standing.answer_with_notices) { div.buttons { (notices_button(visit, answer)) } }
-            @if standing.has_rows_to_list {
-                div.buttons {
-                    @if visit.may::<ListRefusedRows>() {
-                        a.button href=(visit.link(&format!("/jobs/{}/refused-rows", job.job), &[])) { "Show what was not accepted, and why" }
-                    } @else { small { "Seeing which rows were not accepted, and why, needs the role downloader." } }
-                }
-            }
         }
     })
 }
 
-pub(super) async fn refused_rows(visit: &Visit<'_>, typed: &str) -> Result<Page> {
-    let answered = visit.ask(ListAnswersOfJob { job: typed.to_owned() }).await?;
-    let job = answered.job.id;
-    let page = pages(visit, |limit, cursor| visit.ask(ListRefusedRows { job: job.to_string(), limit, cursor })).await?;
+async fn first_refused(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup> {
+    let page =
+        visit.ask(ListRefusedRows { job: job.job.to_string(), limit: Limit(FIRST_REFUSED), cursor: None }).await?;
+    let all = |format| visit.link(&format!("/jobs/{}/refused-rows", job.job), &[("format", format)]);
+    Ok(html! {
+        (verdicts(visit, &page.items).markup("The answers name no such row."))
+        @if let Some(advice) = advice_on_keys(&page.items) { p { (prose(visit, advice)) } }
+        div.pager {
+            a href=(all("csv")) { "Download as CSV" }
+            @if page.next.is_some() { "These are the first " (FIRST_REFUSED) "." a.button href=(all("")) { "Show all" } }
+        }
+    })
+}
+
+fn verdicts(visit: &Visit<'_>, rows: &[RowVerdict]) -> Table {
     let row = |one: &RowVerdict| {
         let (subject, says) = verdict_in_words(one);
         [
@@ -192,7 +206,14 @@ pub(super) async fn refused_rows(visit: &Visit<'_>, typed: &str) -> Result<Page>
             Cell::link(&one.answer_name, &link(visit, one.answer)),
         ]
     };
-    let table = Table::new(["Row", "Result", "Reason", "Answer"], page.items.iter().map(row));
+    Table::new(["Row", "Result", "Reason", "Answer"], rows.iter().map(row))
+}
+
+pub(super) async fn refused_rows(visit: &Visit<'_>, typed: &str) -> Result<Page> {
+    let answered = visit.ask(ListAnswersOfJob { job: typed.to_owned() }).await?;
+    let job = answered.job.id;
+    let page = pages(visit, |limit, cursor| visit.ask(ListRefusedRows { job: job.to_string(), limit, cursor })).await?;
+    let table = verdicts(visit, &page.items);
     let body = html! {
         div.heading { h1 { "Rows that were not accepted" } a.button href=(visit.job_link(job)) { "Open the job" } }
         p { (prose(visit, &answered.sentence)) }

@@ -54,21 +54,15 @@ pub(super) async fn card(visit: &Visit<'_>, needs: &Attention) -> Result<Markup>
 }
 
 async fn row_with_action(visit: &Visit<'_>, item: &Item<'_>) -> Result<Markup> {
-    // A form acts within the page's tenant.
-    if item.about.place().is_some_and(|(tenant, _)| visit.tenant != Some(tenant)) {
-        return Ok(row(visit, item, None, None));
-    }
+    let own = &item.about.place().map_or_else(|| visit.clone(), |(tenant, _)| visit.within(tenant));
     let Some(job) = item.about.job() else {
-        let form = form_without_job(item.about).filter(|form| form.is_allowed(visit));
-        return Ok(row(visit, item, None, form.map(|form| form.about(&item.title).button(visit))));
+        let form = form_without_job(item.about).filter(|form| form.is_allowed(own));
+        return Ok(row(visit, item, None, form.map(|form| form.about(&item.title).button(own))));
     };
-    match futures::try_join!(
-        visit.ask(ShowJob { job: job.to_string() }),
-        visit.ask(ExplainJob { job: job.to_string() })
-    ) {
+    match futures::try_join!(own.ask(ShowJob { job: job.to_string() }), own.ask(ExplainJob { job: job.to_string() })) {
         Ok((TaggedJob { job, .. }, story)) => {
             let amount = job.keyed_rows.as_ref().and_then(|rows| row_words::total(&rows.sums));
-            let button = Actions { visit, job: &job, story: &story, destinations: &[] }.in_a_row(&item.title);
+            let button = Actions { visit: own, job: &job, story: &story, destinations: &[] }.in_a_row(&item.title);
             Ok(row(visit, item, amount.as_deref(), button))
         }
         // The job's page says why it cannot be shown, and the other rows are still wanted.
@@ -99,7 +93,9 @@ fn form_without_job(about: About<'_>) -> Option<Form> {
 /// Without a `button`, the row gets one that leads to its page.
 fn row(visit: &Visit<'_>, item: &Item<'_>, amount: Option<&str>, button: Option<Markup>) -> Markup {
     let page = page_of(visit, item.about);
-    let other_tenant = item.about.place().map(|(tenant, _)| tenant).filter(|tenant| visit.tenant != Some(*tenant));
+    let other_tenant =
+        item.about.place().map(|(tenant, _)| tenant).filter(|tenant| visit.named_tenant() != Some(*tenant));
+    let visit = &other_tenant.map_or_else(|| visit.clone(), |tenant| visit.within(tenant));
     let since = match item.about {
         About::File(problem) => Some(problem.since),
         About::Concern(concern) => concern.created_at,

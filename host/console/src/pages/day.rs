@@ -16,6 +16,7 @@ use waybill_store::owed::days::DueFile;
 use super::attention;
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
+use crate::widgets::chart::stacked;
 use crate::widgets::days::{called, class, date, delivery, state_badge};
 use crate::widgets::table::{Cell, Table, pager, pages};
 use crate::widgets::text::prose;
@@ -83,7 +84,8 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
             @if !day.files.is_empty() { (pager(visit, day.next.as_deref())) }
         }
     };
-    Ok(Page::new(title, body).live(5))
+    // Each tenant's day is read separately.
+    Ok(Page::new(title, body).live(if visit.spans_tenants && visit.tenants.len() > 20 { 30 } else { 5 }))
 }
 
 fn other_days(visit: &Visit<'_>, shown: Date, today: Date) -> Markup {
@@ -105,7 +107,7 @@ fn other_days(visit: &Visit<'_>, shown: Date, today: Date) -> Markup {
             form.buttons action="/" {
                 @if !destination.is_empty() { a href=(visit.link("/", &[("date", &shown.to_string())])) { "Show all partners" } input type="hidden" name="destination" value=(destination); }
                 input type="date" name="date" value=(shown) required aria-label="Another day";
-                input type="hidden" name="tenant" value=[visit.tenant];
+                input type="hidden" name="tenant" value=[visit.named_tenant()];
                 button { "Show" }
             }
         }
@@ -113,18 +115,13 @@ fn other_days(visit: &Visit<'_>, shown: Date, today: Date) -> Markup {
 }
 
 fn summary(day: &Day) -> Markup {
-    let all: u32 = day.counts.values().sum();
     // In the order of the headline: what went wrong, what is delivered, and then the rest.
-    let (mut counts, mut start) = (Vec::from_iter(&day.counts), 0);
+    let mut counts = Vec::from_iter(&day.counts);
     counts.sort_by_key(|(state, _)| (!state.needs_person(), **state != FileState::Delivered, Badge::of(**state).tone));
     html! {
         section #summary.(class(tone_of_day(&day.counts))) aria-label="How the day went" {
             h2 { span role="status" { (day.headline) } }
-            @if all > 0 {
-                svg.progress viewBox={ "0 0 " (all) " 1" } preserveAspectRatio="none" aria-hidden="true" {
-                    @for (state, count) in counts { rect.(class(Badge::of(*state).tone)) x=({ start += count; start - count }) width=(count) height="1" {} }
-                }
-            }
+            (stacked(counts.iter().map(|(state, count)| (class(Badge::of(**state).tone), u64::from(**count)))))
         }
     }
 }
@@ -139,6 +136,9 @@ fn table(visit: &Visit<'_>, day: &Day, in_inbox: &[Uuid]) -> Table {
         html! { time datetime=(zone.rfc_3339(at.0)) title=(local.strftime("%A %-d %B %Y, %T %Z")) { (local.strftime(format)) } }
     };
     let row = |file: &DueFile| {
+        let tenant = visit.spans_tenants.then(|| format!("tenant {}", visit.tenant_name(file.tenant)));
+        let below = file.label().into_iter().chain(tenant).collect::<Vec<_>>().join(" · ");
+        let visit = &visit.within(file.tenant);
         let deadline = file.deadline.filter(|deadline| *deadline != file.due_at);
         let was_late = file.delivered_at.zip(file.deadline).is_some_and(|(delivered, deadline)| delivered > deadline);
         let is_told = file.job.is_some_and(|job| in_inbox.contains(&job));
@@ -150,10 +150,10 @@ fn table(visit: &Visit<'_>, day: &Day, in_inbox: &[Uuid]) -> Table {
         let what = match file.job.zip(file.delivery_key.as_ref()) {
             Some((job, key)) => {
                 let name = called(visit, key, file.created_at.unwrap_or(file.due_at));
-                delivery(visit, job, &file.destination_name, &name, &file.label().unwrap_or_default())
+                delivery(visit, job, &file.destination_name, &name, &below)
             }
             None => {
-                html! { a.delivery href=(visit.destination_link(file.destination)) title=[&file.why] { b { (file.destination_name) } } }
+                html! { a.delivery href=(visit.destination_link(file.destination)) title=[&file.why] { b { (file.destination_name) } } small { (below) } }
             }
         };
         [
@@ -186,10 +186,11 @@ fn download(visit: &Visit<'_>, files: &[DueFile]) -> Table {
             Cell::number(file.rows),
             text(&reason(file.state, file.why.as_deref())),
             Cell::text(file.standing.as_ref().map_or("", |standing| &standing.summary)),
+            Cell::text(&visit.tenant_name(file.tenant)),
         ]
     };
     Table::new(
-        ["Due", "Destination", "Delivery key", "File", "State", "Delivered", "Rows", "Reason", "Answer"],
+        ["Due", "Destination", "Delivery key", "File", "State", "Delivered", "Rows", "Reason", "Answer", "Tenant"],
         files.iter().map(row),
     )
 }

@@ -12,7 +12,7 @@ use waybill_operations::words::{counted, without_commands};
 use waybill_rules::zone::Zone;
 
 use super::job_actions::{self, Actions};
-use super::{answers, audit, evidence, job_steps, kept_files, receipt};
+use super::{answers, approval, audit, evidence, job_steps, kept_files, receipt};
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
 use crate::widgets::days::{class, state_badge};
@@ -34,6 +34,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
         if job.status == "Queued" { visit.ask(ListDestinations { retired: true }).await? } else { Vec::new() };
     let actions = Actions { visit, job, story: &story, destinations: &destinations };
     let answers = answers::of_job(visit, job).await?;
+    let to_approve = approval::cards(visit, job, &actions.recommended()).await;
     let zone = destination.zone();
     let (badge, name) = (Badge::of_job(job), super::jobs::name_of(visit, job));
     let body = html! {
@@ -45,6 +46,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                 }
                 (figure(job))
             }
+            (to_approve)
             (job_steps::line(visit, job, &story, &destination))
             div.columns.wide-first {
                 div.stack {
@@ -111,7 +113,7 @@ fn verdict(visit: &Visit<'_>, story: &Story, actions: &Actions<'_>, tone: Tone) 
             @if let Some(receipt) = &story.receipt {
                 p { a href=(visit.link(&format!("/jobs/{}/receipt", receipt.job), &[])) { "Print the receipt" } }
             }
-            (actions.recommended())
+            @if actions.job.comparison.is_none() { (actions.recommended()) }
         }
     }
 }

@@ -37,7 +37,7 @@ impl Actions<'_> {
         let recommended = self.story.recommended.as_ref();
         let way_out = self.way_out().and_then(|action| form(self, action, false));
         html! { @if recommended.is_some() || way_out.is_some() { div.advice {
-            @if let Some(recommended) = recommended { p { (prose(self.visit, &recommended.advice)) } }
+            @if let Some(recommended) = recommended.filter(|one| !matches!(one.action, Some(Action::Approve { checksum: Some(_), .. })) || self.job.comparison.is_none()) { p { (prose(self.visit, &recommended.advice)) } }
             div.buttons {
                 @if let Some((recommended, action)) = recommended.and_then(|one| Some((one, one.action.as_ref()?))) { div.recommended {
                     @if let Some(form) = self.first_sending() { (self.at_once("send", &form)) }
@@ -176,6 +176,11 @@ fn decision(form: Form) -> Form {
     form.reason().required("evidence", "Evidence", "Where it can be found: a ticket, an email, the partner's log.")
 }
 
+/// The script unfolds these fields if the form's plan asks for one, or is refused.
+fn rarely_needed(fields: &Markup) -> Markup {
+    html! { details { summary { "More options" } div.fields { (fields) } } }
+}
+
 fn said(outcome: Outcome) -> &'static str {
     if outcome == Outcome::Completed { "delivered" } else { "not delivered" }
 }
@@ -215,7 +220,7 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
         // An approver can only refuse, and the rows are then held.
         Action::GiveUp { job, .. } if shown.awaits_approval && !page.visit.caller.grants.allow(AccessRole::Operator, page.visit.tenant) => super::rows::give_up(job.id, false).titled("Refuse"),
         Action::GiveUp { job, has_rows } => super::rows::give_up(job.id, has_rows),
-        Action::Retry(job) if shown.pieces.is_some() => Form::new::<Retry>(RETRY, json!({ "job": job.id })).reason().with(cannot_upload),
+        Action::Retry(job) if shown.pieces.is_some() => Form::new::<Retry>(RETRY, json!({ "job": job.id })).reason().with(rarely_needed(&cannot_upload)),
         Action::Retry(job) => Form::new::<Retry>(RETRY, json!({ "job": job.id })).reason(),
         Action::ReleaseRows { job, .. } | Action::ReleaseRefusedRows { job, .. } => Form::new::<Retry>("Retry the refused rows", json!({ "job": job.id })).reason(),
         Action::RunNow { destination, .. } => Form::new::<periods::RunNow>("Run now", json!({ "destination": destination }))
@@ -249,10 +254,14 @@ fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
         } else {
             Form::new::<Retry>(RETRY, json!({ "job": job.id }))
         }.reason().with(html! {
-            label.check { input type="checkbox" name="file_removed" required[file_removed]; (label(Input::FileRemoved)) }
+            @let removed = html! { label.check { input type="checkbox" name="file_removed" required[file_removed]; (label(Input::FileRemoved)) } };
+            @if file_removed { (removed) }
             @if page.can_build_anew() { label.check { input type="checkbox" name="build_anew"; "Build the file anew with today's data, in place of the kept one" } }
-            (cannot_upload)
-            (optional("overwrite_agreement", "text", label(Input::OverwriteAgreement), "Where it is written down. Without it, nothing is overwritten."))
+            (rarely_needed(&html! {
+                @if !file_removed { (removed) }
+                (cannot_upload)
+                (optional("overwrite_agreement", "text", label(Input::OverwriteAgreement), "Where it is written down. Without it, nothing is overwritten."))
+            }))
         }),
         Action::Show(_) | Action::Explain(_) | Action::Watch(_) | Action::Create { .. } | Action::ListJobs { .. } | Action::ListDestinations { .. }
         | Action::CheckServer { .. } | Action::AnswerQuestion { .. } | Action::AcceptLoss => return None,

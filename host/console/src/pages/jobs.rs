@@ -202,11 +202,11 @@ fn remark(job: &JobSummary) -> Option<String> {
 
 pub(super) fn search_box(visit: &Visit<'_>, destinations: &[DestinationSummary]) -> Markup {
     html! {
-        form.search role="search" action="/jobs" {
-            input #search name="q" value=[visit.parameter("q")] aria-label="Search jobs" placeholder="A key or file name, or partner:acme state:failed on:tuesday"
+        form.search role="search" action=(visit.jobs_path()) {
+            input #search name="q" value=[visit.parameter("q")] aria-label="Search jobs" placeholder="A key or file name, or partner:NAME state:failed on:tuesday"
                 autocomplete="off" autocapitalize="off" spellcheck="false" role="combobox" aria-autocomplete="list" aria-expanded="false" aria-controls="completions"
                 data-terms=(json!(search::completions(destinations)));
-            input type="hidden" name="tenant" value=[visit.tenant];
+            input type="hidden" name="tenant" value=[visit.named_tenant()];
             button { "Search" }
             ul #completions role="listbox" aria-label="Completions" hidden {}
         }
@@ -214,14 +214,14 @@ pub(super) fn search_box(visit: &Visit<'_>, destinations: &[DestinationSummary])
 }
 
 /// Other searches that may have been meant.
-fn elsewhere(visit: &Visit<'_>, search: &str, destinations: &[DestinationSummary]) -> Markup {
+pub(super) fn elsewhere(visit: &Visit<'_>, search: &str, destinations: &[DestinationSummary]) -> Markup {
     let encoded: String = url::form_urlencoded::byte_serialize(search.as_bytes()).collect();
     html! {
         div.buttons {
             @if let Some(meant) = search::suggestion(search, destinations) {
                 a href=(visit.search_link(&meant)) { "Search for " code { (meant) } }
             }
-            @for other in visit.tenants.iter().map(|one| one.tenant).filter(|id| Some(*id) != visit.tenant).take(8) {
+            @for other in visit.tenants.iter().map(|one| one.tenant).filter(|id| Some(*id) != visit.named_tenant()).take(8) {
                 a.button href={ "/jobs?q=" (encoded) "&tenant=" (other) } { "Search in " (visit.tenant_name(other)) }
             }
         }

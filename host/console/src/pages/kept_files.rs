@@ -1,6 +1,4 @@
 //! The kept file of a job, or the files of its set, on the job's page.
-//!
-//! The page refreshes itself, so it has no content of a file. A click asks for that, and is in the audit.
 
 use maud::{Markup, html};
 use serde_json::{Value, json};
@@ -9,11 +7,9 @@ use waybill_api::requests::holds::ApproveJob;
 use waybill_api::requests::kept_files::{DownloadKeptFile, PreviewKeptFile, RemoveKeptFile};
 use waybill_api::verbs::Resend;
 use waybill_operations::jobs::JobSummary;
-use waybill_operations::jobs::kept::{Comparison, KeptFileSummary, Previews, caption};
-use waybill_operations::row_words::amounts;
+use waybill_operations::jobs::kept::KeptFileSummary;
 use waybill_operations::words::{sentence, short};
 use waybill_rules::access::AccessRole;
-use waybill_store::statements::DeliveryTotals;
 
 use crate::visit::Visit;
 use crate::widgets::badge;
@@ -22,24 +18,12 @@ use crate::widgets::table::{Cell, Table};
 use crate::widgets::text::{prose, time};
 
 const PREVIEWED_LINES: u8 = 20;
-/// As many as are kept.
-const PREVIEWED_ROWS: u16 = u16::MAX;
 
 /// `resend` is the button that sends all of the job's files again.
 pub(super) fn card(visit: &Visit<'_>, job: &JobSummary, resend: &Markup) -> Markup {
     let Some(last) = job.kept_files.last() else { return html! {} };
     let set = job.set.as_ref().filter(|_| job.kept_files.len() > 1);
-    let whole = json!({ "job": job.job, "lines": PREVIEWED_LINES, "rows": PREVIEWED_ROWS });
-    let comparison = job.comparison.as_ref().filter(|comparison| comparison.total.is_some());
     html! {
-        @if let Some(comparison) = comparison {
-            section #to-approve.card {
-                h2 { "Before you approve" }
-                (compared(comparison))
-                (last_files(visit, comparison))
-                @if last.has_rows { div.buttons { (preview("Show the rows", whole).button(visit)) } }
-            }
-        }
         section #kept.card {
             @if let Some(set) = set {
                 h2 { "Files of the set: " (set.delivered) " of " (set.files) " delivered" }
@@ -83,7 +67,7 @@ pub(super) fn approval(
     Form::new::<ApproveJob>("Approve", json!({ "job": job, "checksum": checksum }))
         .with(html! {
             @if let Some(why) = files.last().and_then(|file| file.waits_because.as_ref()) { p.note.warn { (prose(visit, why)) } }
-            @if let Some(comparison) = shown.comparison.as_ref().filter(|_| !files.is_empty()) { (total_and_comparison(comparison)) }
+            @if let Some(comparison) = shown.comparison.as_ref().filter(|_| !files.is_empty()) { (super::approval::total(visit, comparison)) }
             dl {
                 @for file in files { dt { "File" } dd { code { (file.name) } small { (file.size()) } } }
                 dt { "Checksum" } dd { code.checksum { (checksum) } }
@@ -100,45 +84,6 @@ pub(super) fn resend(known: Value, is_set: bool) -> Form {
     }
     let name = optional("name", "text", "Another name", "Without it, the file has its first name, which must be free.");
     Form::new::<Resend>("Resend", known).reason().with(name).with(super::rows::anyway())
-}
-
-/// What a preview shows before the first lines: the total, and the rows from which the file was built.
-pub(crate) fn for_approver(previews: &Previews) -> Markup {
-    html! {
-        @if let Some(comparison) = &previews.comparison { (total_and_comparison(comparison)) }
-        @for table in &previews.tables {
-            p { b { (caption(table)) } }
-            div.row-table tabindex="0" role="group" aria-label=(caption(table)) { table {
-                thead { tr { @for column in &table.columns { th { (column) } } } }
-                tbody { @for row in &table.rows { tr { @for value in row { td { (value) } } } } }
-            } }
-        }
-    }
-}
-
-fn total_and_comparison(comparison: &Comparison) -> Markup {
-    html! { @if let Some(total) = &comparison.total { p.headline { "Total: " (total) } } (compared(comparison)) }
-}
-
-fn compared(comparison: &Comparison) -> Markup {
-    html! {
-        @if !comparison.sentences.is_empty() {
-            p.note[comparison.is_unusual].warn[comparison.is_unusual] { @if comparison.is_unusual { b { "This file is unusual. " } } (comparison.sentences.join(" ")) }
-        }
-    }
-}
-
-fn last_files(visit: &Visit<'_>, comparison: &Comparison) -> Markup {
-    let row = |one: &DeliveryTotals| {
-        [
-            Cell::link(one.files.last().unwrap_or(&one.delivery_key), &visit.job_link(one.job)),
-            Cell::time(visit, one.at),
-            Cell::number(one.figures.rows),
-            Cell::text(&amounts(&one.figures.sums, |sum| Some(&sum.sent))),
-        ]
-    };
-    Table::new(["Earlier file", "Delivered", "Rows", "Sum"], comparison.files.earlier.iter().map(row))
-        .markup("There is no earlier file to compare it with.")
 }
 
 fn facts(file: &KeptFileSummary) -> Markup {

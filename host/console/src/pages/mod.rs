@@ -2,8 +2,10 @@
 
 mod answer_forms;
 mod answers;
+mod approval;
 mod attention;
 mod audit;
+mod balance;
 mod charts;
 mod day;
 mod evidence;
@@ -32,7 +34,7 @@ use futures::future::BoxFuture;
 use maud::html;
 use waybill_operations::{Message, OperationError, Refusal, RefusalKind};
 
-pub(crate) use self::kept_files::for_approver;
+pub(crate) use self::approval::for_approver;
 use crate::layout::{Page, framed};
 use crate::visit::{Result, Visit};
 use crate::widgets::text::refusal;
@@ -65,6 +67,8 @@ pub enum Reply {
 pub async fn show(mut visit: Visit<'_>, path: &str) -> Reply {
     if let Some(job) = path.strip_prefix("/jobs/") {
         visit.turn_to_tenant_of(job).await;
+    } else if matches!(path, "/" | "/tenants") {
+        visit.span_tenants();
     }
     let visit = &visit;
     let (status, page) = match find(visit, path).await {

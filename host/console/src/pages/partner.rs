@@ -11,8 +11,7 @@ use waybill_api::requests::schedules::{ListSchedules, ScheduleSummary};
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::destinations::RETIRED;
 use waybill_operations::owed::last_days::LastDays;
-use waybill_operations::row_words;
-use waybill_operations::words::{counted, sentence};
+use waybill_operations::words::sentence;
 
 use super::{answers, attention, partner_actions as actions, partner_setup, rows, schedules};
 use crate::layout::Page;
@@ -114,12 +113,7 @@ fn balance(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
     card(
         "Balance",
         &html! {
-            p.figure { b { (counted(owed, "row")) } " " span.faint { "owed" } }
-            @if let Some(sentence) = row_words::owed(&record.owed) { p { (sentence) } }
-            @match record.balanced_at.zip(record.balance.as_ref()) {
-                Some((at, found)) => p.faint { "Checked against the source " (recent(visit, at)) ". " (prose(visit, found)) },
-                None => p.faint { "The record has not been checked against the source yet." },
-            }
+            (super::balance::picture(visit, record))
             div.buttons { (check.button(visit)) @if owed > 0 { (rows::owed(destination).button(visit)) } }
         },
     )

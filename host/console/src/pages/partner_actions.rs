@@ -61,6 +61,9 @@ pub(super) fn retire(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
 
 /// What makes a destination ready again.
 pub(super) fn remedies(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
+    if profile.summary.status == waybill_operations::destinations::REFUSED {
+        return html! {};
+    }
     // Without a command that resumes it, it waits for its ledger.
     if profile.summary.status == NEEDS_ATTENTION && profile.summary.next.is_none() {
         return html! { a.button href=(visit.tab_link(profile.summary.destination, "rows")) { "Open the ledger" } };
@@ -113,7 +116,7 @@ async fn run_now(visit: &Visit<'_>, profile: &DestinationProfile, schedule: Opti
     let known = json!({ "destination": destination, "schedule": schedule, "period_start": plan.period_start });
     let form = Form::new::<RunNow>(RUN_NOW, known)
         .means(&plan.contents)
-        .with(html! { @if !["ready", "query fails"].contains(&profile.summary.status.as_str()) { p.note.warn { "The job waits until the destination is ready." } } })
+        .with(html! { @if !["ready", "refused", "query fails"].contains(&profile.summary.status.as_str()) { p.note.warn { "The job waits until the destination is ready." } } })
         .with(html! { @if schedule.is_none() { (parameters::fields(profile)) } })
         .with(optional("delivery_key", "text", "Delivery key", "What you and the partner call this delivery. Without it, one is made."));
     Ok(form.button(visit))

@@ -80,6 +80,7 @@ fn file(profile: &DestinationProfile, setup: Option<&DestinationSetup>, visit: &
             dt { "Format" } dd { @if profile.builds_files() { (profile.builder.trim_start_matches("builtin:")) } @else { "finished files" } }
             @if let Some(zone) = &profile.time_zone { dt { "Time zone" } dd { (zone) } }
             @for key in setup.iter().flat_map(|setup| &setup.keys).filter(|key| protects_file(key)) { (key_row(visit, key)) }
+            @if setup.is_none() { dt { "Protection" } dd { (profile.protection_in_words()) } }
             @for (label, words) in profile.keeping.in_words() { dt { (label) } dd { (words) } }
             @if setup.is_some() && queries.is_none() && profile.builds_files() { dt { "Query" } dd.faint { "Needs the role operator." } }
         }
@@ -147,7 +148,7 @@ fn files_to_edit(profile: &DestinationProfile, setup: Option<&DestinationSetup>)
         setup.map_or(("destinations.toml", "partner.toml"), |setup| (&setup.destinations_file, &setup.partner_file));
     html! {
         p { "Server, keys, query and schedule:" br; code { (destinations) } }
-        p { "Contract, format and file name:" br; code { (partner) } small { "Raise its revision, now " (profile.revision) ", with each change." } }
+        p { "Contract, format and file name:" br; code { (partner) } @if profile.revision > 0 { small { "Raise its revision, now " (profile.revision) ", with each change." } } }
         @if profile.summary.partner != profile.summary.name { small { "Both belong to the partner " (profile.summary.partner) "." } }
     }
 }

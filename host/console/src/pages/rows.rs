@@ -120,13 +120,15 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
     let counts = &profile.record_of_rows.owed;
     let body = html! {
         @if let Some(question) = profile.rows_question() { p.note.warn { (prose(visit, &question)) } }
+        @if profile.withholds_rows { (super::balance::picture(visit, &profile.record_of_rows)) }
         dl.facts { @for (name, rule) in &profile.keyed_queries {
             dt { (name) }
             dd {
                 (rule.send.sentence())
                 " Its key is " code { (rule.row_key.join(", ")) } "."
+                @if let Some(until) = profile.record_of_rows.delivered_until.get(name) { small { "Delivered until " (time(visit, *until)) } }
             }
-        } @for (label, text) in profile.row_facts() { dt { (label) } dd { (prose(visit, &text)) } } }
+        } }
         small { "To see which file carried a row, type its key into the " a href=(visit.search_link("")) { "search" } "." }
         div.buttons {
             @if profile.withholds_rows { (balance.button(visit)) }

@@ -12,7 +12,8 @@ use crate::widgets::table::{Cell, Table};
 
 pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     let (month, time_zone) = (visit.parameter("month"), visit.parameter("time_zone"));
-    let statement = visit.ask(ShowStatement { destination: typed.to_owned(), month, time_zone }).await?;
+    let by_run = visit.parameter("format").is_none();
+    let statement = visit.ask(ShowStatement { destination: typed.to_owned(), month, time_zone, by_run }).await?;
     if visit.parameter("format").is_some() {
         // The name stands in a header.
         let name = statement.destination_name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");

@@ -1,11 +1,10 @@
-//! The day, the newest jobs and the partners of all tenants that the visitor may see.
+//! The newest jobs and the partners of all tenants that the visitor may see.
 
 use maud::html;
 use uuid::Uuid;
 use waybill_api::requests::destinations::ListDestinations;
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::job_reads::ListJobs;
-use waybill_api::requests::owed::ShowDay;
 use waybill_operations::owed::states::Badge;
 
 use crate::layout::Page;
@@ -16,11 +15,9 @@ use crate::widgets::{badge, card};
 
 pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
     let (time_zone, search) = (Some(visit.preferences.zone.name().to_owned()), visit.parameter("q"));
-    let today = ShowDay { date: None, time_zone: time_zone.clone(), destination: None, limit: Limit(1), cursor: None };
-    let (day, jobs, destinations) = futures::try_join!(
-        visit.ask_all_tenants(today),
-        visit.ask_all_tenants(ListJobs { search: search.clone(), time_zone, limit: Limit(25), ..ListJobs::default() }),
-        visit.ask_all_tenants(ListDestinations::default())
+    let (jobs, destinations) = futures::try_join!(
+        visit.ask(ListJobs { search: search.clone(), time_zone, limit: Limit(25), ..ListJobs::default() }),
+        visit.ask(ListDestinations::default())
     )?;
     let tenant = |id: Uuid| Cell::link(&visit.tenant_name(id), &format!("/?tenant={id}"));
     let job_rows = jobs.items.iter().map(|job| {
@@ -42,17 +39,17 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
     let body = html! {
         div.heading {
             h1 { "All tenants" }
-            form.buttons action="/tenants" {
-                input type="search" name="q" value=[search] placeholder="A key, a file or state:failed" aria-label="Search the jobs of all tenants";
-                button { "Search" }
-            }
+            (super::jobs::search_box(visit, &[]))
         }
-        (card("Today", &html! { p { (day.headline) " " a href=(visit.link("/", &[])) { "See what needs a person" } } }))
         (card("Newest jobs", &html! {
             (Table::new(["Delivery", "Tenant", "State", "Created"], job_rows).markup("No job was found."))
             @if jobs.next.is_some() { p.faint { "There are more. Narrow the search, or choose a tenant." } }
+            @if let Some(search) = search.as_ref().filter(|_| jobs.items.is_empty()) {
+                p.faint { "To find a row by its key, search in its tenant." }
+                (super::jobs::elsewhere(visit, search, &destinations))
+            }
         }))
-        (card("Partners", &Table::new(["Partner", "Tenant", "State"], partner_rows).markup("No partner is in use.")))
+        div #partners { (card("Partners", &Table::new(["Partner", "Tenant", "State"], partner_rows).markup("No partner is in use."))) }
     };
     Ok(Page::new("All tenants", body))
 }

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use crate::visit::Visit;
 
 /// The beginning of each command, with the page that takes its place and words that fit into the same sentence.
-const PLACES: [(&str, &str, &str); 11] = [
+const PLACES: [(&str, &str, &str); 12] = [
     // Earlier releases have stored these three.
     ("destination list", "/partners", "the list of partners"),
     ("destination serial", "/partners", "see the partner's page"),
@@ -17,6 +17,7 @@ const PLACES: [(&str, &str, &str); 11] = [
     ("job explain", "/jobs", "the job's page"),
     ("partner disable", "/partners", "on its page"),
     ("partner list", "/partners", "the list of partners"),
+    ("partner run", "/partners", "“Run now” on the partner's page"),
     ("plugin inspect", "/partners", "the list of partners"),
     ("partner show", "/partners", "the partner's page"),
 ];

@@ -14,7 +14,7 @@ use waybill_operations::owed::states::Badge;
 use waybill_operations::words::sentence;
 use waybill_remote::{Finding, FindingStatus};
 
-use crate::visit::Visit;
+use crate::visit::{Result, Visit};
 
 pub fn card(title: &str, body: &Markup) -> Markup {
     html! { section.card { h2 { (title) } (body) } }
@@ -30,6 +30,18 @@ pub fn badge(state: &str) -> Markup {
     };
     let other = || html! { span.badge.(tone) { (sentence(word).trim_end_matches('.')) } };
     Badge::of_status(state).map_or_else(other, days::state_badge)
+}
+
+/// Content whose reading is in the audit, on a page that refreshes itself. A refresh names the parts that the browser has,
+/// and those are not read again. So `id` must change when the content does.
+pub async fn audited(visit: &Visit<'_>, id: &str, read: impl Future<Output = Result<Markup>>) -> Markup {
+    let is_shown = visit.parameters.iter().any(|(name, value)| name == "shown" && value == id);
+    let content = if is_shown {
+        html! {}
+    } else {
+        read.await.unwrap_or_else(|error| text::refusal(visit, error))
+    };
+    html! { div id=(id) data-audited { (content) } }
 }
 
 pub fn copyable(text: &str) -> Markup {

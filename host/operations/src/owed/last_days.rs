@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use jiff::ToSpan as _;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::zone::Zone;
 use waybill_store::owed::days;
@@ -64,6 +65,19 @@ pub struct DaySummary {
     pub counts: BTreeMap<FileState, u32>,
 }
 
+/// The start of each of the last 30 days, and then the end of today.
+pub fn day_bounds(zone: &Zone, now: OffsetDateTime) -> Result<Vec<OffsetDateTime>, OperationError> {
+    let dates = (-1..DAYS).rev().map(|ago| zone.at(now).date().saturating_sub(ago.days()));
+    dates.map(|date| Ok(span_of(&date.to_string(), zone, now)?.start)).collect()
+}
+
+/// The same for `count` intervals of at most an hour, which begin at round times of the zone's clock.
+pub fn clock_bounds(zone: &Zone, now: OffsetDateTime, count: i64, minutes: i64) -> Vec<OffsetDateTime> {
+    let (local, step) = (zone.at(now), minutes * 60);
+    let start = now.unix_timestamp() - (i64::from(local.minute()) * 60 + i64::from(local.second())) % step;
+    (-1..count).rev().map(|ago| OffsetDateTime::UNIX_EPOCH + time::Duration::seconds(start - ago * step)).collect()
+}
+
 pub async fn read(
     pool: &Pool,
     tenant: Uuid,
@@ -71,9 +85,9 @@ pub async fn read(
     zone: &Zone,
 ) -> Result<Vec<LastDays>, OperationError> {
     let now = days::present(pool).await?.now;
-    let dates: Vec<_> = (0..DAYS).rev().map(|ago| zone.at(now).date().saturating_sub(ago.days()).to_string()).collect();
-    let spans = dates.iter().map(|date| span_of(date, zone, now)).collect::<Result<Vec<_>, _>>()?;
-    let bounds: Vec<_> = spans.iter().map(|span| span.start).chain(spans.last().map(|span| span.end)).collect();
+    let bounds = day_bounds(zone, now)?;
+    let spans: Vec<_> = bounds.iter().zip(bounds.iter().skip(1)).map(|(start, end)| *start..*end).collect();
+    let dates: Vec<_> = spans.iter().map(|span| zone.at(span.start).date().to_string()).collect();
 
     let mut counts: HashMap<(Uuid, i32), BTreeMap<FileState, u32>> = HashMap::new();
     let mut punctuality = Punctuality::default();

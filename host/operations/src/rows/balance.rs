@@ -12,7 +12,7 @@ use waybill_rows::{Balance, BalancedQuery};
 use waybill_rules::rows::SendRule;
 use waybill_spool::Spool;
 use waybill_store::Pool;
-use waybill_store::rows::owed::{self, RowStanding, WhyOwed};
+use waybill_store::rows::owed::{self, BalanceFigures, BalanceShare, RowStanding, WhyOwed};
 use waybill_store::rows::{balance as stored, decisions, records};
 
 use super::records::{records_in_force, unanswered};
@@ -76,6 +76,18 @@ fn changed_amounts(balanced: &BalancedQuery) -> impl Iterator<Item = String> {
 }
 
 fn query_in_words(balanced: &BalancedQuery) -> String {
+    let BalanceFigures { subject, horizon, shares, notes } = figures(balanced);
+    let in_words = |share: &BalanceShare| {
+        let amounts = if share.amounts.is_empty() { String::new() } else { format!(" ({})", share.amounts) };
+        format!("{} {}{amounts}", grouped(share.rows), row_words::standing(share.standing))
+    };
+    let back_to = horizon.map(|horizon| format!(", back to {horizon}")).unwrap_or_default();
+    let counts = shares.iter().map(in_words).collect::<Vec<_>>().join(", ");
+    let counts = (!shares.is_empty()).then(|| format!("Rows of the query {subject}{back_to}: {counts}."));
+    counts.into_iter().chain(notes).collect::<Vec<_>>().join(" ")
+}
+
+fn figures(balanced: &BalancedQuery) -> BalanceFigures {
     use RowStanding::{Delivered, InDoubt, OnItsWay, Owed, Refused, WrittenOff};
     let count = |standing| {
         let own = || balanced.tallies.iter().filter(|one| one.standing == standing);
@@ -85,19 +97,13 @@ fn query_in_words(balanced: &BalancedQuery) -> String {
         sums.extend(
             (unpriced > 0 && !sums.is_empty()).then(|| format!("{} without a recorded amount", grouped(unpriced))),
         );
-        let sums = if sums.is_empty() { String::new() } else { format!(" ({})", sums.join(", ")) };
-        (rows > 0 || !matches!(standing, InDoubt | Refused))
-            .then(|| format!("{} {}{sums}", grouped(rows), row_words::standing(standing)))
+        let is_listed = balanced.batch.is_some() && (rows > 0 || !matches!(standing, InDoubt | Refused));
+        is_listed.then(|| BalanceShare { standing, rows, amounts: sums.join(", ") })
     };
+    let shares = [Delivered, OnItsWay, InDoubt, Refused, Owed, WrittenOff].into_iter().filter_map(count).collect();
+    let mut subject = vec![balanced.query.clone()];
+    subject.extend(balanced.scope.iter().map(|(name, value)| format!("{name}={value}")));
     let mut sentences = Vec::new();
-    if balanced.batch.is_some() {
-        let counts: Vec<_> =
-            [Delivered, OnItsWay, InDoubt, Refused, Owed, WrittenOff].into_iter().filter_map(count).collect();
-        let mut subject = vec![balanced.query.clone()];
-        subject.extend(balanced.scope.iter().map(|(name, value)| format!("{name}={value}")));
-        subject.extend(balanced.horizon.map(|horizon| format!("back to {horizon}")));
-        sentences.push(format!("Rows of the query {}: {}.", subject.join(", "), counts.join(", ")));
-    }
     let changed: u64 = balanced.tallies.iter().map(|one| one.with_other_values).sum();
     if let amounts @ 1.. = balanced.changed_amounts.count {
         sentences.push(format!("The amount of {} has changed since it was sent.", counted(amounts, "row")));
@@ -110,7 +116,7 @@ fn query_in_words(balanced: &BalancedQuery) -> String {
     }
     sentences
         .extend(balanced.not_checked.iter().map(|why| format!("Not checked in the query {}: {why}", balanced.query)));
-    sentences.join(" ")
+    BalanceFigures { subject: subject.join(", "), horizon: balanced.horizon, shares, notes: sentences }
 }
 
 /// The ledger cannot tell an edited row from a new one with the same key.
@@ -166,7 +172,7 @@ async fn run(
                 return Err(unanswered(pool, id, wait).await?);
             }
             let text = format!("The rows were not checked, because {why}.");
-            stored::record(pool, id, &version.query_digest, &text, true, &[], Some(&text)).await?;
+            stored::record(pool, id, &version.query_digest, &text, None, &[], Some(&text)).await?;
             return Err(OperationError::try_again("NotChecked", Message::new(text)));
         }
     };
@@ -175,11 +181,20 @@ async fn run(
     let not_run = queries.iter().find_map(|one| {
         Some(format!("The query \"{}\" was not fully checked. {}", one.query, one.why_incomplete.as_ref()?))
     });
+    let found: Vec<_> = queries.iter().map(figures).collect();
     let changed = changed_rows(&queries, is_by_person);
     let balanced =
         BalancedRows { destination: id, queries, needs_person: owed.keys().any(|why| why.needs_person()), owed };
-    stored::record(pool, id, &version.query_digest, &balanced.counts_in_words(), false, &batches, not_run.as_deref())
-        .await?;
+    stored::record(
+        pool,
+        id,
+        &version.query_digest,
+        &balanced.counts_in_words(),
+        Some(&found),
+        &batches,
+        not_run.as_deref(),
+    )
+    .await?;
     stored::record_changed_rows(pool, id, changed).await?;
     Ok(balanced)
 }

@@ -1,5 +1,7 @@
 //! `waybill status`: how a day went, and what needs a person.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use uuid::Uuid;
 use waybill_api::requests::access::WhoAmI;
@@ -25,6 +27,9 @@ use crate::cli::output::{Ended, Output, table};
 
 /// The text lists this many things that need a person. `--json` has more.
 const MOST_ITEMS: usize = 30;
+const FILES_OF_ONE_TENANT: u16 = 50;
+/// The text about several tenants lists this many files, and as many things that need a person, so that it fits a screen.
+const LINES_OF_ALL_TENANTS: u16 = 10;
 
 /// Show what needs a person, and each file that was or will be due today.
 #[derive(Debug, clap::Args)]
@@ -38,9 +43,9 @@ pub(in crate::cli) struct Status {
     /// Only this destination, together with its last 30 days.
     #[arg(long, value_name = "NAME")]
     destination: Option<String>,
-    /// The most files to list, up to 500. Those that went wrong come first.
-    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=500))]
-    limit: u16,
+    /// The most files to list, up to 500: by default 50, or 10 of several tenants. Those that went wrong come first.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=500))]
+    limit: Option<u16>,
     #[command(flatten)]
     time_zone: TimeZone,
     #[command(flatten)]
@@ -49,11 +54,14 @@ pub(in crate::cli) struct Status {
 
 #[derive(Serialize)]
 struct Report {
-    /// One for each tenant.
+    /// One for each tenant. The text about several tenants has one for all of them.
     days: Vec<DayOfTenant>,
     #[serde(skip_serializing_if = "Option::is_none")]
     last_days: Option<LastDays>,
     attention: Attention,
+    /// The names of the tenants, if one day covers several.
+    #[serde(skip)]
+    joined: BTreeMap<Uuid, String>,
 }
 
 #[derive(Serialize)]
@@ -82,11 +90,11 @@ impl Status {
         let is_named = |typed: &str, id: Uuid, names: &[String]| {
             id.to_string().eq_ignore_ascii_case(typed) || names.iter().any(|name| name.eq_ignore_ascii_case(typed))
         };
-        let request = || ShowDay {
+        let request = |usual_limit| ShowDay {
             date: self.day.clone(),
             time_zone: self.time_zone.field(),
             destination: self.destination.clone(),
-            limit: Limit(self.limit),
+            limit: Limit(self.limit.unwrap_or(usual_limit)),
             cursor: None,
         };
         let (mut days, mut last_days, mut attention) = (Vec::new(), None, session.call(ShowAttention {}).await?);
@@ -99,15 +107,27 @@ impl Status {
             let request = ShowLastDays { destination: self.destination.clone(), time_zone: self.time_zone.field() };
             last_days = session.call(request).await?.pop();
         }
-        for one in &named {
-            session.choose_tenant(one.tenant);
-            let day = session.call(request()).await?;
-            // A tenant whose destinations are all retired is no longer a part of the day.
-            if named.len() > 1 && day.files.is_empty() && session.call(ListDestinations::default()).await?.is_empty() {
-                continue;
+        let names =
+            named.iter().map(|one| (one.tenant, one.names.first().cloned().unwrap_or_else(|| one.tenant.to_string())));
+        let (mut joined, mut most_items) = (BTreeMap::new(), MOST_ITEMS);
+        if named.len() > 1 && !output.is_json() {
+            joined = names.collect();
+            most_items = self.limit.unwrap_or_default().max(LINES_OF_ALL_TENANTS).into();
+            let day = session.call(request(LINES_OF_ALL_TENANTS)).await?;
+            days.push(DayOfTenant { tenant: Uuid::nil(), tenant_name: "All tenants".to_owned(), day });
+        } else {
+            for (tenant, tenant_name) in names.collect::<Vec<_>>() {
+                session.choose_tenant(tenant);
+                let day = session.call(request(FILES_OF_ONE_TENANT)).await?;
+                // A tenant whose destinations are all retired is no longer a part of the day.
+                if named.len() > 1
+                    && day.files.is_empty()
+                    && session.call(ListDestinations::default()).await?.is_empty()
+                {
+                    continue;
+                }
+                days.push(DayOfTenant { tenant, tenant_name, day });
             }
-            let tenant_name = one.names.first().cloned().unwrap_or_else(|| one.tenant.to_string());
-            days.push(DayOfTenant { tenant: one.tenant, tenant_name, day });
         }
         let is_wanted = |tenant| named.iter().any(|one| one.tenant == tenant);
         attention.problems.retain(|one| is_wanted(one.tenant));
@@ -117,16 +137,16 @@ impl Status {
         }
         let is_well =
             attention.is_empty() && days.iter().all(|one| one.day.verdict != Verdict::WentWrong && !one.day.held);
-        let report = Report { days, last_days, attention };
-        output.answer(&report, || report.in_words(&self.time_zone.zone, audience))?;
+        let report = Report { days, last_days, attention, joined };
+        output.answer(&report, || report.in_words(&self.time_zone.zone, audience, most_items))?;
         Ok(if is_well { Ended::Done } else { Ended::Refused })
     }
 }
 
 impl Report {
-    fn in_words(&self, zone: &Zone, audience: Audience) -> String {
+    fn in_words(&self, zone: &Zone, audience: Audience, most_items: usize) -> String {
         let now = waybill_telemetry::wall_clock();
-        let mut paragraphs = vec![needs_in_words(&inbox::items(&self.attention, zone, now), audience)];
+        let mut paragraphs = vec![needs_in_words(&inbox::items(&self.attention, zone, now), audience, most_items)];
         for DayOfTenant { tenant_name, day, .. } in &self.days {
             let tenant = if audience.names_tenants { format!("{tenant_name}, ") } else { String::new() };
             paragraphs.push(format!("{tenant}{} ({}): {}", day.date_in_words(), day.time_zone, day.headline));
@@ -134,10 +154,23 @@ impl Report {
                 "The database was restored, so files may have been delivered that are not shown as such. See `waybill database show`.".to_owned()
             }));
             if !day.files.is_empty() {
-                let rows = day.files.iter().map(|file| row(file, &day.date, zone, Timestamp(now)));
+                let cells = |file: &DueFile| row(file, &day.date, zone, Timestamp(now));
+                let with_tenant = |file: &DueFile| {
+                    let [due, delivery, _, mut state] = cells(file);
+                    // Each file gets one line. The list above has the causes that matter.
+                    if file.state != FileState::Delivered {
+                        Badge::of_file(file.state, file.awaits_approval).word.clone_into(&mut state);
+                    }
+                    [due, self.joined.get(&file.tenant).cloned().unwrap_or_default(), delivery, state]
+                };
+                let (files, narrower) = if self.joined.is_empty() {
+                    (table(["due", "delivery", "file", "state"], day.files.iter().map(cells)), "--destination")
+                } else {
+                    (table(["due", "tenant", "delivery", "state"], day.files.iter().map(with_tenant)), "--tenant")
+                };
                 let more =
-                    if day.next.is_some() { "\nThere are more. Raise --limit, or choose a --destination." } else { "" };
-                paragraphs.push(table(["due", "delivery", "file", "state"], rows).to_string() + more);
+                    day.next.as_ref().map(|_| format!("\nThere are more. Raise --limit, or choose a {narrower}."));
+                paragraphs.push(format!("{files}{}", more.unwrap_or_default()));
             }
         }
         paragraphs.extend(self.last_days.as_ref().map(|last| strip(last, zone)));
@@ -169,14 +202,15 @@ fn row(file: &DueFile, date: &str, zone: &Zone, Timestamp(now): Timestamp) -> [S
     [clock(file.due_at), title, file.label().unwrap_or_default(), state]
 }
 
-fn needs_in_words(items: &[Item<'_>], audience: Audience) -> String {
+fn needs_in_words(items: &[Item<'_>], audience: Audience, most: usize) -> String {
     let mut lines = vec![if items.is_empty() { "Nothing needs a person." } else { "Needs a person:" }.to_owned()];
-    for item in items.iter().take(MOST_ITEMS) {
+    for item in items.iter().take(most) {
         lines.push(format!("  {}: {}. {}", item.badge.word, item.title, item.why).trim_end().to_owned());
         lines.push(format!("    {}", next_command(item.about, audience)));
     }
-    if items.len() > MOST_ITEMS {
-        lines.push("  There is more. Choose a --destination, or add --json.".to_owned());
+    if items.len() > most {
+        let narrower = if audience.names_tenants { "--tenant and a --destination" } else { "--destination" };
+        lines.push(format!("  There is more. Choose a {narrower}, or add --json."));
     }
     lines.join("\n")
 }

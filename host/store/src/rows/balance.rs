@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use uuid::Uuid;
 
-use super::owed::RowStanding;
+use super::owed::{BalanceFigures, RowStanding};
 use super::take::AskedQuery;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -157,24 +157,26 @@ pub async fn claim(pool: &Pool, served: &[Uuid], query_digests: &[String]) -> Re
     run!(pool, "claim_balance", query.fetch_one)
 }
 
+/// `figures` is `None` if the balance has failed.
 pub async fn record(
     pool: &Pool,
     destination: Uuid,
     query_digest: &str,
     sentence: &str,
-    has_failed: bool,
+    figures: Option<&[BalanceFigures]>,
     batches: &[i64],
     why_incomplete: Option<&str>,
 ) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::record_balance
-         SELECT FROM record_balance($1, $2, $3, $4, $5, $6)",
+         SELECT FROM record_balance($1, $2, $3, $4, $5, $6, $7)",
         destination,
         query_digest,
         sentence,
-        has_failed,
+        figures.is_none(),
         batches,
-        why_incomplete
+        why_incomplete,
+        figures.map(Json) as _
     );
     run!(pool, "record_balance", query.execute).map(drop)
 }

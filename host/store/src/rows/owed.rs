@@ -69,6 +69,31 @@ pub struct RecordSummary {
     pub balanced_at: Option<Timestamp>,
     /// What the last balance found.
     pub balance: Option<String>,
+    /// The same as figures. Empty if that balance failed, or ran before version 0.5.0.
+    #[serde(default)]
+    pub balance_figures: Vec<BalanceFigures>,
+}
+
+/// What a balance found in one query with one set of parameters.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct BalanceFigures {
+    /// The query's name and its parameters.
+    pub subject: String,
+    /// How far back it checked. Null if the query has no watermark.
+    pub horizon: Option<Timestamp>,
+    /// Empty if the query was not run.
+    pub shares: Vec<BalanceShare>,
+    /// Sentences about changed rows, and about what was not checked.
+    pub notes: Vec<String>,
+}
+
+/// The rows of a balance that have the same status.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct BalanceShare {
+    pub standing: RowStanding,
+    pub rows: u64,
+    /// For people, such as `1,030.50 EUR, 7 USD`. Empty if the query names no amount.
+    pub amounts: String,
 }
 
 /// One owed row, or all of one file whose keys are not stored.

@@ -89,11 +89,16 @@ async fn of_two_thousand_payments_exactly_the_two_refused_ones_leave_again() -> 
 
     sql(&acme, "UPDATE source.payments SET iban = 'DE02120300000000202051' WHERE id IN ('R-7', 'R-1999')");
     // A person reads the reasons in the console, and releases the rows there.
+    let readings = || acme.ok("waybill audit --action job.refused_rows --csv").stdout.lines().count();
+    let before = readings();
     browse(&acme, &acme.admin.url, &acme.admin.token, "answers");
+    assert_eq!(readings(), before + 1);
     acme.create("tuesday");
     acme.until("waybill job files tuesday", "The checksum to approve").await?;
-    bob.get("/jobs/tuesday")
-        .is(200, &["This file is unusual", "Its sum is under half that of the last file (25,000.00 EUR)"]);
+    bob.get("/jobs/tuesday").is(
+        200,
+        &["This file is unusual", "This file</th>", "Its sum is under half that of the last file (25,000.00 EUR)"],
+    );
     let rows = &bob.get("/v1/jobs/tuesday/preview").json["tables"][0]["rows"];
     assert!(rows[0][0] == "R-1999" && rows[1][0] == "R-7" && rows[2].is_null(), "{rows}");
     approve("tuesday").await?;

@@ -43,7 +43,8 @@ async fn ans_01_a_partly_accepted_file_is_never_sent_again_and_its_reasons_are_c
 
     as_reader("row find 2").says(0, &["The partner refused it (rejected)"]).omits(&["closed"]);
     reader.get("/jobs/pay/refused-rows").is(403, &[]);
-    reader.get("/jobs/pay").is(200, &["Answers: 1 of 3 accepted", "needs the role downloader"]);
+    let page = reader.get("/jobs/pay").is(200, &["Answers: 1 of 3 accepted", "needs the role downloader"]);
+    assert!(!page.text.contains("&gt;closed"));
     acme.run("waybill row find 2").says(0, &["Their reason: <b>closed"]);
     acme.run("waybill job answers pay --limit 1").says(0, &["<b>closed", "--cursor 1"]).omits(&["blocked"]);
     acme.run("waybill job answers pay --cursor 1").says(0, &["blocked"]).omits(&["closed"]);

@@ -72,5 +72,11 @@ async fn a_list_without_a_tenant_has_all_that_the_token_may_see_and_no_more() ->
         acme.run(&format!("{} waybill {list} list", all.environment())).says(0, &["acme of "]);
     }
     assert!(!two.get("/tenants").is(200, &["birch-bank", "cedar-bank"]).text.contains("acme"));
+    let new_year = two.get("/?date=2999-01-01").is(200, &["tenant birch", "tenant cedar"]);
+    assert!(!new_year.text.contains("acme"));
+    let status = |options: &str| acme.run(&format!("{} waybill status 2999-01-01 {options}", two.environment()));
+    let text = status("").stdout;
+    assert!(text.contains("All tenants, ") && text.contains("2 files are") && !text.contains("acme"), "{text}");
+    assert_eq!(status("--json").json()["days"].as_array().unwrap().len(), 2);
     Ok(())
 }

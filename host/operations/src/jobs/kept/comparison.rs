@@ -20,6 +20,9 @@ pub struct Comparison {
     pub total: Option<String>,
     /// How it compares, in sentences.
     pub sentences: Vec<String>,
+    /// Those of the sentences that say why it is unusual.
+    #[serde(default)]
+    pub warnings: Vec<String>,
     /// Its rows or a sum are over twice the largest, or under half the smallest, of the earlier ones. A new currency and a second copy count too.
     pub is_unusual: bool,
     #[serde(flatten)]
@@ -30,13 +33,15 @@ impl Comparison {
     pub(in crate::jobs) async fn read(pool: &Pool, job: &Job) -> Result<Self, StoreError> {
         let files = statements::compare_with_last(pool, job.id, MOST_EARLIER).await?;
         let earlier: Vec<_> = files.earlier.iter().map(|one: &DeliveryTotals| &one.figures).collect();
-        let (mut sentences, mut is_unusual) = compared(&files.own.figures, &earlier);
+        let (mut sentences, mut warnings) = compared(&files.own.figures, &earlier);
         if let Some(warning) = warning(pool, job).await? {
             // A copy is as large as the first file, which must not reassure anybody.
-            sentences = [warning].into_iter().chain(sentences.into_iter().filter(|_| is_unusual)).collect();
-            is_unusual = true;
+            sentences.retain(|_| !warnings.is_empty());
+            sentences.insert(0, warning.clone());
+            warnings.insert(0, warning);
         }
-        Ok(Self { total: sums_and_rows(files.own.figures.rows, &files.own.figures.sums), sentences, is_unusual, files })
+        let total = sums_and_rows(files.own.figures.rows, &files.own.figures.sums);
+        Ok(Self { total, sentences, is_unusual: !warnings.is_empty(), warnings, files })
     }
 }
 
@@ -60,7 +65,8 @@ async fn warning(pool: &Pool, job: &Job) -> Result<Option<String>, StoreError> {
 /// A figure as it is compared, and as it is shown. Only the shown one is exact.
 type Figure = (f64, String);
 
-fn compared(own: &Figures, earlier: &[&Figures]) -> (Vec<String>, bool) {
+/// All sentences, and those about an unusual figure.
+fn compared(own: &Figures, earlier: &[&Figures]) -> (Vec<String>, Vec<String>) {
     let count = |rows: u64| Some((f64::from(u32::try_from(rows).ok()?), grouped(rows)));
     let amount = |sum: &AmountSum| Some((sum.sent.parse().ok()?, money(&sum.sent, &bounded(&sum.currency, 20))));
     let before: Vec<_> = earlier.iter().filter_map(|one| count(one.rows?)).collect();
@@ -74,8 +80,8 @@ fn compared(own: &Figures, earlier: &[&Figures]) -> (Vec<String>, bool) {
         }
         found.extend(amount(sum).and_then(|sum| beside("sum", &sum, &before)));
     }
-    let is_unusual = found.iter().any(|(_, is_unusual)| *is_unusual);
-    (found.into_iter().map(|(sentence, _)| sentence).collect(), is_unusual)
+    let warnings = found.iter().filter(|(_, is_unusual)| *is_unusual).map(|(sentence, _)| sentence.clone()).collect();
+    (found.into_iter().map(|(sentence, _)| sentence).collect(), warnings)
 }
 
 /// A sentence, and whether the figure is unusual. `None` without an earlier figure.
@@ -119,8 +125,8 @@ mod tests {
             (file(89, "1100", "USD"), "None of the last files had an amount in USD.", true),
         ] {
             let (sentences, found) = compared(&own, &earlier);
-            assert!(sentences.join(" ").contains(words) && found == is_unusual, "{sentences:?}");
+            assert!(sentences.join(" ").contains(words) && found.len() == usize::from(is_unusual), "{sentences:?}");
         }
-        assert_eq!(compared(earlier[0], &[]), (Vec::new(), false));
+        assert_eq!(compared(earlier[0], &[]), (Vec::new(), Vec::new()));
     }
 }

@@ -1,11 +1,14 @@
 //! The content of kept files: all of one, or the first rows and lines of each.
 
+use std::collections::BTreeMap;
+
 use futures::{StreamExt as _, TryStreamExt as _};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::status::Status;
 use waybill_rules::keeping::{KeptFile, RowTable, Upload};
+use waybill_rules::rows::RowRules;
 use waybill_store::{self as store, Pool};
 use waybill_uploads::{Content, UploadError, Uploads};
 
@@ -77,6 +80,9 @@ pub struct Previews {
     /// encrypted one only under `keep_clear_text`.
     #[serde(default)]
     pub tables: Vec<RowTable>,
+    /// For each query that names an `amount`, that column.
+    #[serde(default)]
+    pub amount_columns: BTreeMap<String, String>,
     /// Present while it awaits an approval.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub comparison: Option<Comparison>,
@@ -143,7 +149,10 @@ pub async fn preview(
     };
     let waits = job.status == Status::Queued && whole.is_some_and(|last| last.awaits_approval);
     let comparison = if waits { Some(Comparison::read(pool, &job).await?) } else { None };
-    Ok(Previews { job: (&job).into(), left_out: kept.len() - files.len(), files, tables, comparison })
+    let rules = terms.as_ref().map(|terms| RowRules::from_stored(&terms.rules)).transpose()?;
+    let queries = rules.into_iter().flat_map(|rules| rules.queries);
+    let amount_columns = queries.filter_map(|(name, query)| Some((name, query.amount?))).collect();
+    Ok(Previews { job: (&job).into(), left_out: kept.len() - files.len(), files, tables, amount_columns, comparison })
 }
 
 async fn row_tables(
