@@ -672,7 +672,7 @@ CREATE TABLE destination_versions (
     destination_id uuid NOT NULL,
     -- SHA-256 of the revision and of the entry in destinations.toml, without comments and layout.
     digest text NOT NULL,
-    -- The revision of partner.toml.
+    -- The revision of partner.toml. If it has none, this is 0, and the digest begins with a digest of its contents.
     revision integer NOT NULL,
     -- SHA-256 of the queries, and of the settings that choose among them.
     query_digest text NOT NULL,
@@ -711,7 +711,7 @@ CREATE TABLE destinations (
     name text NOT NULL,
     -- The partner whose bundle serves it.
     partner text NOT NULL,
-    -- Revision of the manifest that is in force. A higher revision replaces the row; a lower one does not.
+    -- Revision of the manifest that is in force, or 0 if it has none. A lower revision does not replace a higher one.
     revision integer NOT NULL,
     -- The partner.toml of that revision, as JSON.
     manifest jsonb NOT NULL,
@@ -758,7 +758,7 @@ CASE
     ELSE 0
 END)),
     CONSTRAINT ck_destinations_probe CHECK ((((probe_job_id IS NULL) = (probe_until IS NULL)) AND ((probe_job_id IS NULL) OR (pause_failures > 0)))),
-    CONSTRAINT ck_destinations_revision CHECK ((revision >= 1))
+    CONSTRAINT ck_destinations_revision CHECK ((revision >= 0))
 );
 ALTER TABLE destinations ADD CONSTRAINT destinations_pkey PRIMARY KEY (id);
 ALTER TABLE destinations ADD CONSTRAINT uq_destinations_name UNIQUE (tenant_id, name) DEFERRABLE INITIALLY DEFERRED;
@@ -1871,7 +1871,9 @@ CREATE TABLE row_balances (
     -- When a balance first found delivered rows with other values, or last found more changed amounts.
     keys_doubted_at timestamp with time zone,
     -- How many sent rows had another amount in the last balance that ran.
-    changed_amounts bigint DEFAULT 0 NOT NULL
+    changed_amounts bigint DEFAULT 0 NOT NULL,
+    -- The counts and sums of the sentence, for each query. It has no key of a row.
+    figures jsonb
 );
 ALTER TABLE row_balances ADD CONSTRAINT row_balances_pkey PRIMARY KEY (destination_id);
 ALTER TABLE row_balances ADD CONSTRAINT row_balances_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);

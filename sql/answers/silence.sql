@@ -14,6 +14,8 @@ DECLARE
         WHERE job_id IS NULL AND was_lost_since(recorded_at - interval '1 microsecond')
     );
 BEGIN
+    -- A longer period that commits meanwhile could not take back what this round adds.
+    PERFORM FROM destinations WHERE id = destination FOR SHARE;
     INSERT INTO answer_readers AS known (destination_id, key, silent_for)
     SELECT destination, keys[1], tstzmultirange(tstzrange(since, round_began - period))
     FROM readers_in_force(destination), greatest(began_at - period, last_loss) AS since

@@ -207,6 +207,13 @@ EXECUTE FUNCTION guard_export_attempt_events();
 CREATE FUNCTION guard_purged() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
+    -- The purge itself goes on to mask a piece's value.
+    IF NEW.expected_file_name <> OLD.expected_file_name
+       AND NEW.expected_file_name LIKE '%***%'
+       AND to_jsonb(NEW) - 'expected_file_name' = to_jsonb(OLD) - 'expected_file_name'
+    THEN
+        RETURN NEW;
+    END IF;
     -- A person's replacement has locked its original, so it and a purge take turns.
     IF TG_OP = 'UPDATE' OR (SELECT purged_at FROM export_jobs WHERE id = NEW.replaces_job_id) IS NOT NULL THEN
         RAISE EXCEPTION 'the history of this delivery was purged' USING ERRCODE = 'WB007';

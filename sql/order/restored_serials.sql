@@ -56,7 +56,8 @@ RETURNS TABLE(job uuid, delivery_key text, serial bigint, is_open boolean, is_fi
 LANGUAGE sql STABLE AS $$
     SELECT original.id, original.delivery_key, turn.serial,
            turn.released_by IS NULL AND original.purged_at IS NULL AND NOT key.delivered, key.delivered OR key.named,
-           NOT public.history_is_known(NULL, original.known_system, original.known_timeline, true)
+           original.piece_of IS NULL
+               AND NOT public.history_is_known(NULL, original.known_system, original.known_timeline, true)
     FROM public.turns AS turn
     JOIN public.export_jobs AS original ON original.id = turn.original_job_id
     CROSS JOIN LATERAL (

@@ -8,6 +8,7 @@ BEGIN
         JOIN public.export_jobs AS original ON original.id = turn.original_job_id
         JOIN public.export_jobs AS job USING (tenant_id, delivery_key)
         WHERE turn.released_by IS NULL
+          AND original.piece_of IS NULL
           AND EXISTS (SELECT FROM public.destinations WHERE id = destination AND rules ? 'in_order')
         HAVING NOT bool_or(job.status = 'Completed')
     );

@@ -4,6 +4,11 @@ CREATE FUNCTION name_spaces_overlap(one text, other text) RETURNS boolean LANGUA
     RETURN one = other OR one = split_part(other, '@', -1) OR other = split_part(one, '@', -1);
 COMMENT ON FUNCTION name_spaces_overlap IS 'True if one path under these two endpoints may be one file.';
 
+CREATE FUNCTION name_digest(directory text, folded_name text) RETURNS text LANGUAGE sql STABLE
+    RETURN '/' || encode(sha256(convert_to(directory || '/' || folded_name, 'UTF8')), 'hex');
+COMMENT ON FUNCTION name_digest IS
+    'What stands for the name of a purged piece, beside an empty directory. No real name has a slash in its last part.';
+
 CREATE FUNCTION name_is_busy(held final_names) RETURNS boolean LANGUAGE sql STABLE
     RETURN EXISTS (SELECT FROM export_jobs AS holder
                    WHERE holder.tenant_id = held.tenant_id AND holder.delivery_key = held.delivery_key
@@ -20,12 +25,16 @@ COMMENT ON FUNCTION name_is_handed_on IS
 CREATE FUNCTION guard_final_names() RETURNS trigger
 LANGUAGE plpgsql AS $$
 BEGIN
+    IF NEW.folded_name = public.name_digest(OLD.directory, OLD.folded_name) THEN
+        RETURN NEW;
+    END IF;
     -- Overlapping name spaces have a row each, so no row's lock puts their writers in order.
     PERFORM pg_advisory_xact_lock(hashtext(NEW.directory), hashtext(NEW.folded_name));
     IF EXISTS (
         SELECT FROM public.final_names AS held
-        WHERE held.folded_name = NEW.folded_name
-          AND held.directory = NEW.directory
+        WHERE (held.directory, held.folded_name) IN (
+                  (NEW.directory, NEW.folded_name), ('', public.name_digest(NEW.directory, NEW.folded_name))
+              )
           AND public.name_spaces_overlap(held.endpoint, NEW.endpoint)
           AND (held.tenant_id, held.delivery_key) <> (NEW.tenant_id, NEW.delivery_key)
           AND (

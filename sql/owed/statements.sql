@@ -129,7 +129,22 @@ END $$;
 COMMENT ON FUNCTION files_that_left IS 'The files that have reached a destination in this time, or may have.';
 REVOKE ALL ON FUNCTION files_that_left FROM PUBLIC;
 
-CREATE FUNCTION statement_of(destination uuid, since timestamptz, before timestamptz, most integer) RETURNS jsonb
+CREATE FUNCTION line_of_run(run uuid, pieces bigint) RETURNS jsonb LANGUAGE plpgsql STABLE STRICT AS $$
+BEGIN
+    RETURN (
+        SELECT jsonb_build_object(
+            'job', id, 'delivery_key', delivery_key, 'files', '[]'::jsonb, 'references', '[]'::jsonb, 'pieces', pieces,
+            'files_in_set', describe_pieces(one) -> 'total'
+        )
+        FROM export_jobs AS one
+        WHERE id = run
+    );
+END $$;
+COMMENT ON FUNCTION line_of_run IS 'What a statement says of a run in the place of its pieces'' names.';
+REVOKE ALL ON FUNCTION line_of_run FROM PUBLIC;
+
+CREATE FUNCTION statement_of(destination uuid, since timestamptz, before timestamptz, most integer, by_run boolean)
+RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
 BEGIN
     IF (
@@ -169,9 +184,10 @@ BEGIN
                                ELSE (file_state((job).tenant_id, owed_key(job))).state = 'contradicted'
                            END
                        )
-                   ) AS told
-            FROM files_that_left(destination, since, before)
-            GROUP BY owed_key(job), arrival
+                   ) || coalesce(line_of_run(run, count(*)), '{}') AS told
+            FROM files_that_left(destination, since, before),
+                 LATERAL (SELECT CASE WHEN by_run THEN run_of(job) END AS run) AS piece
+            GROUP BY run, CASE WHEN run IS NULL THEN owed_key(job) END, arrival
         ),
         summed AS (
             SELECT arrival, query, currency, sum(rows) AS rows, sum(sent)::text AS sent,

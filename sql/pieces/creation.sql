@@ -135,9 +135,22 @@ BEGIN
     IF obstacle_of_rows(whole.id, int4multirange(positions), false) IS NOT NULL THEN
         RETURN 'RowsMovedOn';
     END IF;
+    IF pieces #>> '{0,serial}' IS NOT NULL THEN
+        -- A person who states the last number takes this lock too.
+        PERFORM pg_advisory_xact_lock(hashtextextended(own.destination_id::text, 2));
+        -- These numbers are never given back, so a piece that a backup has still owns its number after a restore.
+        UPDATE serial_numbers
+        SET last = (pieces #>> '{-1,serial}')::bigint, spent_through = (pieces #>> '{-1,serial}')::bigint
+        WHERE destination_id = own.destination_id
+          AND (next_serial(destination_id, NULL)).number = (pieces #>> '{0,serial}')::bigint
+          AND NOT serial_is_held(destination_id);
+        IF NOT FOUND THEN
+            RETURN 'CounterMovedOn';
+        END IF;
+    END IF;
     FOR piece IN
         SELECT gen_random_uuid() AS job, * FROM jsonb_to_recordset(pieces) AS one (
-            key text, value text, start integer, "end" integer, taken integer, dropped integer,
+            key text, value text, serial bigint, start integer, "end" integer, taken integer, dropped integer,
             upload_id uuid, clear_upload_id uuid, name text, row_count bigint, is_encrypted boolean)
     LOOP
         PERFORM FROM uploads WHERE id = piece.upload_id AND removed_at IS NULL AND bytes IS NOT NULL FOR SHARE;
@@ -156,12 +169,17 @@ BEGIN
             coalesce(own.replaces_job_id, named)
         );
         INSERT INTO kept_files (
-            job_id, upload_id, clear_upload_id, name, row_count, is_encrypted, is_fixed, keep, needs_second_person
+            job_id, upload_id, clear_upload_id, name, row_count, is_encrypted, is_fixed, keep, needs_second_person,
+            serial
         )
         VALUES (
             piece.job, piece.upload_id, piece.clear_upload_id, piece.name, piece.row_count, piece.is_encrypted, true,
-            keep_for, false
+            keep_for, false, piece.serial
         );
+        INSERT INTO turns (original_job_id, destination_id, serial, round, counted_on, day_serial, rows_before)
+        SELECT piece.job, destination_id, piece.serial, round, counts.*
+        FROM serial_numbers, next_counts(destination_id, time_in_names(named), piece.serial) AS counts
+        WHERE destination_id = own.destination_id AND piece.serial IS NOT NULL;
         INSERT INTO row_batches (
             record_id, kind, job_id, attempt_id, send, began_at, built_at, scope_digest, since, counts_debts,
             period_end, source_time, rows_read, rows_taken, rows_dropped, has_debts
@@ -182,6 +200,6 @@ BEGIN
     RETURN 'Done';
 END $$;
 COMMENT ON FUNCTION add_pieces IS
-    'Creates the jobs of some consecutive pieces, and gives each its stored file and its rows.';
+    'Creates the jobs of some consecutive pieces, and gives each its stored file, its number and its rows.';
 REVOKE ALL ON FUNCTION add_pieces FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION add_pieces TO waybill_worker;

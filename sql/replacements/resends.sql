@@ -74,8 +74,8 @@ BEGIN
     END IF;
     key := first.delivery_key || '/resend-'
         || (SELECT count(*) + 1 FROM export_jobs WHERE resends = first.id AND replaces_job_id IS NULL);
-    INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, partner_key, resend_reason)
-    SELECT tenant_id, key, new_job, coalesce(partner_key, delivery_key), reason
+    INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, partner_key, resend_reason, piece_value)
+    SELECT tenant_id, key, new_job, coalesce(partner_key, delivery_key), reason, piece_value
     FROM deliveries WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key;
     INSERT INTO export_jobs (
         id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, woken_at,

@@ -45,6 +45,9 @@ BEGIN
                             WHERE job.status = 'Queued' AND id = (SELECT public.job_ahead(job))
                         )
                     )
+                    -- Pieces have numbers without an order.
+                    WHEN destination.rules ? 'serial'
+                        THEN jsonb_build_object('serial_held', public.serial_is_held(destination.id), 'holds_up', false)
                 END
             ) || public.kept_file_conditions(job)
         ) || public.name_wait_conditions(job)

@@ -41,6 +41,13 @@ BEGIN
     WHERE destination_id = turn.destination_id
       AND turn.serial IS NOT NULL
       AND (turn.day IS NOT NULL OR (round, coalesce(last, -1)) < (turn.round, turn.serial));
+    -- Pieces are sent in any order, and the next counts follow from the latest turn.
+    UPDATE turns SET position = DEFAULT
+    FROM serial_numbers AS counter
+    WHERE counter.destination_id = turn.destination_id
+      AND (turns.destination_id, turns.round, serial) = (counter.destination_id, counter.round, last)
+      AND day IS NULL
+      AND (SELECT piece_of FROM export_jobs WHERE id = turn.original_job_id) IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION return_turn IS
     'Gives a delivery its turn and its serial number again, and moves the counter past that number.';

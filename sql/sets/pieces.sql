@@ -62,6 +62,15 @@ COMMENT ON FUNCTION is_left_to_its_run IS
     'True of a failed piece that needs nobody, because its run will send its rows again.';
 REVOKE ALL ON FUNCTION is_left_to_its_run FROM PUBLIC;
 
+CREATE FUNCTION run_of(job export_jobs) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF job.resends IS NULL THEN
+        RETURN job.piece_of;
+    END IF;
+    RETURN (SELECT piece_of FROM public.export_jobs WHERE id = job.resends);
+END $$;
+COMMENT ON FUNCTION run_of IS 'The run of a piece, or of the resend of a piece. Null for any other job.';
+
 CREATE FUNCTION is_of_piece(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (SELECT piece_of FROM public.export_jobs WHERE id = batch.job_id) IS NOT NULL;

@@ -49,6 +49,7 @@ EXEMPT = {
         begin_record_anew confirm_rows doubt_ledger has_sent_rows record_returned_to share_question take_over_record""",
     "They are about unreadable, packed or ambiguous answers as a whole.": """delivery_quoted_by dismiss_replaced_answers
         end_report has_unknown_age replace_unreadable_answer retire_incomplete_answer""",
+    "They mask the names of some jobs, and read no rows.": "piece_masks without_value",
     "It looks one row up by its key.": "holder_of_row",
     "It lists the rows of a wholly refused file once.": "record_differences",
     "They are about jobs and batches, and not their rows.": """abandon_skip claim_balance guard_partly_accepted

@@ -50,7 +50,7 @@ async fn read_again(visit: &Visit<'_>, answer: &UnreadAnswer) -> Result<(), Roun
             Err(error) => return Err(error.into()),
         }
     }
-    tracing::info!(name = answer.name, "a kept answer cannot be opened any more, so its first reading stands");
+    tracing::info!(answer = %answer.id, "a kept answer cannot be opened any more, so its first reading stands");
     Ok(reading::discard_rereading(visit.pool, answer.id).await?)
 }
 
@@ -96,11 +96,12 @@ async fn read_one(
         },
     };
     if reading::finish(visit.pool, reading, &end).await? {
-        let (destination, name, answer) = (visit.round.destination, &answer.name, answer.id);
+        // An answer's name may have the value of a piece in it, so the log has only its id.
+        let (destination, answer) = (visit.round.destination, answer.id);
         match &end {
-            ReadingEnd::Read { .. } => tracing::info!(%destination, %answer, name, "an answer was read"),
+            ReadingEnd::Read { .. } => tracing::info!(%destination, %answer, "an answer was read"),
             ReadingEnd::Unreadable { why } => {
-                tracing::warn!(%destination, %answer, name, why, "an answer is unreadable");
+                tracing::warn!(%destination, %answer, why, "an answer is unreadable");
             }
         }
     }

@@ -6,12 +6,12 @@ use futures::future::BoxFuture;
 use serde_json::{Map, Value};
 use tokio::sync::Notify;
 use waybill_operations::jobs::kept::Download;
-use waybill_operations::{OperationError, RefusalKind, jobs, retirement};
+use waybill_operations::{OperationError, RefusalKind, ids, jobs, retirement};
 use waybill_plugin::Registry;
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
 use waybill_store::audit::{self, NewEntry};
-use waybill_store::{self as store, Pool};
+use waybill_store::{self as store, Pool, piece_content};
 use waybill_uploads::{Content, Uploads};
 
 use crate::audit_entry::{Entry, outcome_of};
@@ -86,14 +86,47 @@ impl Gateway {
         self.exchange(call, None).await?.1.ok_or_else(|| OperationError::invalid("this operation gives no file"))
     }
 
-    fn exchange(&self, mut call: Call, file: Option<Content>) -> BoxFuture<'_, Result<(Value, Option<Download>)>> {
+    /// A caller who lacks the role `downloader` gets the values and amounts of pieces masked.
+    async fn exchange(&self, mut call: Call, file: Option<Content>) -> Result<(Value, Option<Download>)> {
+        let [with_content, all] =
+            [AccessRole::Downloader, AccessRole::Reader].map(|role| call.caller.grants.tenants(role));
+        let Some(tenants) = with_content.filter(|tenants| Some(tenants) != all.as_ref()) else {
+            return self.respond(&mut call, file).await;
+        };
+        let masked = Box::pin(async move {
+            let result = self.respond(&mut call, file).await;
+            let job = call.input.get("job").and_then(Value::as_str).and_then(ids::whole);
+            match result {
+                // A new job is no piece, and its creation must stay a single statement.
+                Ok((mut answer, download)) if !catalog::find(call.operation)?.route.atomic => {
+                    piece_content::mask_document(&self.pool, &mut answer, job).await?;
+                    Ok((answer, download))
+                }
+                Err(OperationError::Refused(refusal))
+                    if !matches!(refusal.kind, RefusalKind::TryAgain | RefusalKind::Unavailable) =>
+                {
+                    let mut refusal = serde_json::to_value(refusal)?;
+                    piece_content::mask_document(&self.pool, &mut refusal, job).await?;
+                    Err(OperationError::Refused(serde_json::from_value(refusal)?))
+                }
+                other => other,
+            }
+        });
+        piece_content::masked_except_at(tenants, masked).await
+    }
+
+    fn respond<'a>(
+        &'a self,
+        call: &'a mut Call,
+        file: Option<Content>,
+    ) -> BoxFuture<'a, Result<(Value, Option<Download>)>> {
         Box::pin(async move {
             let endpoint = catalog::find(call.operation)?;
             let route = &endpoint.route;
             let is_recorded =
                 route.audited || (route.writes() && call.input.get("dry_run") != Some(&Value::Bool(true)));
             let mut entry = Entry::of(route, &call.caller, &call.input);
-            let result = match self.admit(route, &mut call, &mut entry.request).await {
+            let result = match self.admit(route, call, &mut entry.request).await {
                 Ok(Admission { context, doubt }) if is_recorded => {
                     let context = Context { file: file.into(), ..context };
                     let answer = self.write(endpoint, &context, call.input.clone().into(), &entry, doubt).await;
@@ -113,7 +146,7 @@ impl Gateway {
                 (result, _) => result,
             };
             // Each refusal names its job, so that programs can tell which one it is about.
-            result.map_err(|error| match call.input.remove("job") {
+            result.map_err(|error| match call.input.get("job").cloned() {
                 Some(job) => error.with("job", job),
                 None => error,
             })

@@ -39,7 +39,9 @@ impl DestinationHealth {
 
     pub async fn mark_needs_attention(&self, destination: Uuid, why: &str) {
         tracing::error!(%destination, why, "the destination needs attention; its jobs wait until someone fixes and resumes it");
-        if let Err(error) = store::mark_attention(&self.pool, destination, why).await {
+        if let Err(error) =
+            store::mark_attention(&self.pool, destination, &waybill_telemetry::masking::masked(why)).await
+        {
             tracing::warn!(%destination, error = error_chain(&error), "could not record that the destination needs attention");
         }
     }

@@ -44,7 +44,6 @@ use super::retry::retry_while_unavailable;
 
 /// The length of the reconciliation lease under which an earlier attempt's temporary file is removed.
 const RECONCILIATION_LEASE: Duration = Duration::from_secs(120);
-
 /// The longest time between two checks whether the partner has taken our previous file.
 const LONGEST_NAME_CHECK_DELAY: Duration = Duration::from_mins(5);
 
@@ -103,6 +102,7 @@ pub struct JobRecord {
     /// The job's conditions as they were read before the claim.
     pub conditions: waybill_rules::policy::Conditions,
     pub uploads: waybill_uploads::Uploads,
+    pub log_mask: std::sync::OnceLock<waybill_telemetry::masking::LogMask>,
     pub keeping: KeepingRules,
     /// The destination encrypts the files that are built now.
     pub encrypts: bool,

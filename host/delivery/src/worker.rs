@@ -401,6 +401,7 @@ impl WakeupHandler {
             taken_rows: std::sync::OnceLock::new(),
             is_late: false.into(),
             is_overtaken: false.into(),
+            log_mask: std::sync::OnceLock::new(),
             lease_length: self.lease,
             age_at_claim: (facts.conditions.now - job.created_at).try_into().unwrap_or_default(),
             began,

@@ -40,6 +40,7 @@ pub struct OutgoingFile {
 pub struct Piece {
     pub key: String,
     pub value: Option<String>,
+    pub serial: Option<i64>,
     /// How many rows its builder got, and how many fewer it has reported.
     pub rows: u64,
     pub dropped: u64,

@@ -152,7 +152,7 @@ pub async fn between(pool: &Pool, tenants: &[Uuid], after: i64, through: i64) ->
     run!(pool, "events_between", query.fetch_all)
 }
 
-/// The event that an outbox row carries to a webhook, or to mail or chat.
+/// The event that an outbox row carries to a webhook, or to mail or chat. The values of pieces are masked.
 pub async fn of_message(pool: &Pool, message: Uuid) -> Result<Event, StoreError> {
     let query = sqlx::query_as!(
         Event,
@@ -161,7 +161,11 @@ pub async fn of_message(pool: &Pool, message: Uuid) -> Result<Event, StoreError>
         FROM event_data WHERE id = (SELECT event_id FROM outbox WHERE message_id = $1)"#,
         message
     );
-    run!(pool, "event_of_message", query.fetch_one)
+    let event = run!(pool, "event_of_message", query.fetch_one)?;
+    let mut data = serde_json::json!(event.data);
+    crate::piece_content::mask_document(pool, &mut data, None).await?;
+    let data = serde_json::from_value(data).map_err(|error| StoreError::unreadable("event_of_message", error))?;
+    Ok(Event { data, ..event })
 }
 
 pub async fn announce_contradiction(pool: &Pool, job: Uuid, why: &str, is_refusal: bool) -> Result<(), StoreError> {

@@ -5,6 +5,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use uuid::Uuid;
+use waybill_rules::counting::Counts;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -15,6 +16,7 @@ use crate::kept_files::StoredFile;
 pub struct NewPiece {
     pub key: String,
     pub value: Option<String>,
+    pub serial: Option<i64>,
     /// Where its rows are in the query's result.
     #[serde(flatten)]
     pub positions: Range<u32>,
@@ -37,6 +39,20 @@ pub enum PiecesOutcome {
     KeyTaken,
     /// Rows were skipped, or have turned out to be delivered, since the build took them.
     RowsMovedOn,
+    /// The counter of serial numbers is no longer where the build found it.
+    CounterMovedOn,
+}
+
+/// The serial number and the counts from which a build numbers its pieces. They are taken only when [`add`] creates the pieces.
+pub async fn first_number(pool: &Pool, job: Uuid) -> Result<(Option<i64>, Counts), StoreError> {
+    let query = sqlx::query!(
+        r#"-- store::first_number_of_pieces
+           SELECT number, jsonb_build_object('day_serial', first_file, 'rows_before', earlier_rows) AS "counts!: Json<Counts>"
+           FROM export_jobs, next_serial(destination_id, NULL), next_counts(destination_id, time_in_names(id), number)
+           WHERE id = $1"#,
+        job
+    );
+    run!(pool, "first_number_of_pieces", query.fetch_one).map(|row| (row.number, row.counts.0))
 }
 
 /// Records which pieces a build has made. It must not be repeated.

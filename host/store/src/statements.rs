@@ -12,7 +12,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::timestamp::Timestamp;
-use crate::rows::of_job::AmountSum;
+use crate::rows::of_job::{AmountSum, mask_sums};
 
 /// What some files add up to. A count is null if it is known of none of them.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
@@ -61,7 +61,11 @@ pub async fn compare_with_last(pool: &Pool, job: Uuid, most: u16) -> Result<File
         job,
         i32::from(most)
     );
-    Ok(run!(pool, "compare_with_last", query.fetch_one)?.0)
+    let mut files = run!(pool, "compare_with_last", query.fetch_one)?.0;
+    for file in files.earlier.iter_mut().chain([&mut files.own]) {
+        mask_sums(pool, file.job, &mut file.figures.sums).await?;
+    }
+    Ok(files)
 }
 
 /// Each kind has a total of its own, so that no row is counted as delivered twice or without proof.
@@ -81,7 +85,10 @@ pub struct StatedDelivery {
     #[serde(flatten)]
     pub totals: DeliveryTotals,
     pub arrival: StatedArrival,
-    /// How many files its whole set has.
+    /// If the line is that of a run: how many pieces it adds up. It then names no files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pieces: Option<u64>,
+    /// How many files its whole set or run has.
     pub files_in_set: Option<u64>,
     /// Both an original and its replacement may have arrived. They are counted once.
     pub may_be_twice: bool,
@@ -112,14 +119,16 @@ pub async fn files_between(
     destination: Uuid,
     time: Range<OffsetDateTime>,
     most: u16,
+    by_run: bool,
 ) -> Result<Option<StatedFiles>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::statement_of
-           SELECT statement_of($1, $2, $3, $4) AS "files: Json<StatedFiles>""#,
+           SELECT statement_of($1, $2, $3, $4, $5) AS "files: Json<StatedFiles>""#,
         destination,
         time.start,
         time.end,
-        i32::from(most)
+        i32::from(most),
+        by_run
     );
     Ok(run!(pool, "statement_of", query.fetch_one)?.map(|files| files.0))
 }

@@ -41,7 +41,12 @@ pub async fn stakes(
         is_refused_whole,
         with_unsent
     );
-    let all = run!(pool, "rows_at_stake", query.fetch_all)?;
+    let mut all = run!(pool, "rows_at_stake", query.fetch_all)?;
+    if !all.is_empty() && crate::piece_content::is_amount_masked(pool, job).await? {
+        for tally in &mut all {
+            tally.total = None;
+        }
+    }
     let [refused, due, held, stuck, carried] =
         ["refused", "due", "held", "stuck", "carried"].map(|kind| of_kind(&all, kind));
     Ok(waybill_rules::verbs::Stakes { refused, due, held, stuck, carried })

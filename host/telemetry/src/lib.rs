@@ -1,6 +1,7 @@
 //! A host's logs, metrics and traces, and its wall clock. No decision depends on any of them.
 
 pub mod log;
+pub mod masking;
 pub mod metric;
 pub mod trace;
 mod variables;

@@ -81,7 +81,8 @@ struct LogWriter(LogFormat);
 
 impl io::Write for LogWriter {
     fn write(&mut self, entry: &[u8]) -> io::Result<usize> {
-        io::stderr().write_all(sanitised(self.0, &String::from_utf8_lossy(entry)).as_bytes())?;
+        io::stderr()
+            .write_all(sanitised(self.0, &crate::masking::masked(&String::from_utf8_lossy(entry))).as_bytes())?;
         Ok(entry.len())
     }
 

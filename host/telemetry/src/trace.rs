@@ -11,9 +11,10 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use tracing::{Level, Span};
 use tracing_opentelemetry::OpenTelemetrySpanExt;
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{FilterExt, Targets};
 use tracing_subscriber::{Layer, Registry};
 
+use crate::masking::WithoutContent;
 use crate::variables::Variables;
 
 const HEADER: &str = "traceparent";
@@ -33,7 +34,8 @@ pub fn layer() -> Result<Option<Box<dyn Layer<Registry> + Send + Sync>>, Exporte
         SdkTracerProvider::builder().with_resource(resource.build()).with_batch_exporter(exporter).build()
     });
     let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("waybill")).with_location(false);
-    Ok(Some(layer.with_filter(Targets::new().with_target("waybill", Level::INFO)).boxed()))
+    let filter = FilterExt::<Registry>::and(Targets::new().with_target("waybill", Level::INFO), WithoutContent);
+    Ok(Some(layer.with_filter(filter).boxed()))
 }
 
 /// Logs each of OpenTelemetry's variables that is set and has no effect. A host calls this once, as it starts.

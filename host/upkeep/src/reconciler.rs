@@ -153,6 +153,8 @@ impl Reconciler {
     }
 
     async fn look(&self, look: &DueLook) -> Result<LookResult, StoreError> {
+        let masks = store::piece_content::Masks::read(&self.pool, &[look.job]).await?;
+        let _log_mask = waybill_telemetry::masking::LogMask::new(move |entry| masks.apply(entry));
         // The look must end before its reconciliation lease does.
         let within = self.settings.lease / 4 * 3;
         let inspection = match self.inspector.inspect(&self.pool, look.job, look.attempt, within).await? {

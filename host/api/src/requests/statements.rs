@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use waybill_operations::statement::{self, Statement};
+use waybill_rules::access::AccessRole;
 
 use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
@@ -19,6 +20,9 @@ pub struct ShowStatement {
     pub month: Option<String>,
     /// The zone in which the month begins and ends. By default it is the destination's.
     pub time_zone: Option<String>,
+    /// Show a run as one line, in the place of its pieces. Without the role `downloader` that is always so.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub by_run: bool,
 }
 
 impl Operation for ShowStatement {
@@ -26,7 +30,9 @@ impl Operation for ShowStatement {
     const ROUTE: Route = Route::get("destination.statement", "/destinations/{destination}/statement");
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let Self { destination, month, time_zone } = self;
-        Box::pin(statement::read(&context.pool, context.tenant, &destination, month.as_deref(), time_zone)).await
+        let Self { destination, month, time_zone, by_run } = self;
+        let by_run = by_run || !context.has_role(AccessRole::Downloader);
+        Box::pin(statement::read(&context.pool, context.tenant, &destination, month.as_deref(), time_zone, by_run))
+            .await
     }
 }

@@ -164,8 +164,10 @@ fn destination(
     )?;
     let expected_files = one.expected_files(at, calendar.as_ref())?;
     let keeping = one.rules.keeping().map_err(|(key, why)| at.fault(&["rules", key], why))?;
+    // The numbers of pieces are unique, but arrive in any order.
+    rules.in_order |= rules.serial.is_some() && shared.manifest.pieces().is_none();
     let mut rows = row_keys::read(&one, shared.manifest, &mut rules, at)?;
-    pieces::apply(shared.manifest, &rules, keeping, &mut rows, at)?;
+    pieces::apply(shared.manifest, &rules, keeping, one.rules.counting(), &mut rows, at)?;
     let answers = answers::rules(&one, shared, &rows, rules.serial.is_some(), at)?;
     let decryption_key = answers::decryption_key(&one, shared, at)?;
     let counting = one.rules.counting();

@@ -1,5 +1,6 @@
 //! What `pieces` needs from a destination, and the rules that cannot be kept for files that leave independently.
 
+use waybill_rules::counting::Counting;
 use waybill_rules::keeping::KeepingRules;
 use waybill_rules::policy::DestinationRules;
 use waybill_rules::rows::RowRules;
@@ -13,6 +14,7 @@ pub(super) fn apply(
     manifest: &Manifest,
     rules: &DestinationRules,
     keeping: KeepingRules,
+    counting: Counting,
     rows: &mut RowRules,
     at: &Position<'_>,
 ) -> Result<(), DocumentError> {
@@ -21,7 +23,6 @@ pub(super) fn apply(
     let unordered = "which leave in any order and hold up no other";
     let unapproved = "which cannot wait for an approval together";
     for (is_set, key, why) in [
-        (rules.serial.is_some(), "serial", unordered),
         (rules.in_order, "in_order", unordered),
         (keeping.approval, "approval", unapproved),
         (keeping.same_content_waits, "same_content", unapproved),
@@ -29,6 +30,9 @@ pub(super) fn apply(
         if is_set {
             return fault(&["rules", key], &format!("{why}; remove `{key}`, or send a set with `split`"));
         }
+    }
+    if counting != Counting::default() {
+        return fault(&["rules", "serial"], "whose numbers never start again; remove `last` and `reset`");
     }
     if let Some(other) = rows.queries.keys().find(|name| *name != query) {
         let what = format!("so only the query {query:?} can have a `row_key`; remove this one, or join the queries");

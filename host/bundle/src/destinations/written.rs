@@ -188,7 +188,6 @@ impl WrittenDestination {
             ));
         }
         rules.time_zone.clone_from(&self.time_zone);
-        rules.in_order |= rules.serial.is_some();
         for (index, schedule) in self.schedule.iter().enumerate() {
             let fault = |(key, what): (&str, String)| at.fault(&["schedule", &index.to_string(), key], what);
             if schedule.calendar.is_some() {

@@ -166,8 +166,8 @@ pub(super) async fn of_job(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup
         ]
     };
     let refused = if standing.has_rows_to_list && visit.may::<ListRefusedRows>() {
-        let version =
-            BuildHasherDefault::<DefaultHasher>::default().hash_one(json!([standing.summary, answered.answers]).to_string());
+        let version = BuildHasherDefault::<DefaultHasher>::default()
+            .hash_one(json!([standing.summary, answered.answers]).to_string());
         audited(visit, &format!("refused-{version}"), first_refused(visit, job)).await
     } else {
         html! { small { "Seeing which rows were not accepted, and why, needs the role downloader." } }

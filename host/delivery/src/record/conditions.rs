@@ -8,8 +8,10 @@ use waybill_rules::export_size::{self, MemberSizes, Size, SmallExport};
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::FailureReason;
 use waybill_spool::Spool;
+use waybill_store::piece_content::Masks;
 use waybill_store::{self as store, StoreError};
 use waybill_telemetry::log::error_chain;
+use waybill_telemetry::masking::LogMask;
 use waybill_uploads::UploadError;
 
 use super::JobRecord;
@@ -18,11 +20,16 @@ impl JobRecord {
     pub(super) async fn read_inputs(&self, spool: &Spool) -> Result<JobInputs, AttemptEnd> {
         let mut inputs = JobInputs::numbered(self.conditions.serial);
         if let Some(kept) = self.conditions.fixed_file() {
+            let masks = Masks::read(&self.pool, &[self.job]).await.map_err(try_again)?;
+            self.log_mask.get_or_init(|| LogMask::new(move |entry| masks.apply(entry)));
             return Ok(JobInputs::numbered(kept.serial));
         }
         inputs.pieces_before = self.pieces_before().await.map_err(try_again)?;
-        // The claim assigns the serial number, so the one that was read before it may be out of date.
-        if self.conditions.order.is_some() {
+        if self.conditions.order.is_some() && self.conditions.keyed.are_in_pieces() {
+            (inputs.serial, inputs.counts) =
+                store::pieces::first_number(&self.pool, self.job).await.map_err(try_again)?;
+        } else if self.conditions.order.is_some() {
+            // The claim assigns the serial number, so the one that was read before it may be out of date.
             let claimed = store::order::claimed_number(&self.pool, self.job).await.map_err(try_again)?;
             if let Some(day) = claimed.none_left_on {
                 let cause = format!(

@@ -39,6 +39,9 @@ impl JobRecord {
             Ok(PiecesOutcome::Done) => released(&format!("Pieces built and kept: {}.", built.files.len())),
             Ok(PiecesOutcome::Canceled) => released("The rest of the run was canceled."),
             Ok(PiecesOutcome::RowsMovedOn) => released("Some rows are no longer due, so the rest is built again."),
+            Ok(PiecesOutcome::CounterMovedOn) => {
+                released("The next serial number has changed, so the rest is built again.")
+            }
             Ok(PiecesOutcome::StopRecorded) => AttemptEnd::Stopped { during: "building" },
             Ok(PiecesOutcome::NotOwner) => AttemptEnd::Nothing { why: "the job was taken over".to_owned() },
             Ok(PiecesOutcome::NeedsApproval) => failed("the job needs an approval, which pieces cannot get"),
@@ -71,6 +74,7 @@ impl JobRecord {
                 next.push(NewPiece {
                     key: piece.key.clone(),
                     value: piece.value.clone(),
+                    serial: piece.serial,
                     positions,
                     taken: piece.rows,
                     dropped: piece.dropped,

@@ -14,7 +14,7 @@ use crate::error::OperationError;
 use crate::message::Message;
 use crate::words::{bounded, counted};
 
-/// The most characters of a name or a key.
+/// The most characters of a key.
 const NAME: usize = 200;
 
 /// Refuses a request that needs a file, if the job is that of a run.
@@ -31,15 +31,7 @@ fn summary(pieces: &Pieces) -> String {
 }
 
 fn problems(pieces: &Pieces) -> Option<String> {
-    let named: Vec<_> = (pieces.problems.iter())
-        .map(|one| {
-            format!(
-                "{} ({})",
-                bounded(&one.delivery_key, NAME),
-                bounded(one.name.as_deref().unwrap_or("no file"), NAME)
-            )
-        })
-        .collect();
+    let named: Vec<_> = pieces.problems.iter().map(|one| bounded(&one.delivery_key, NAME)).collect();
     (!named.is_empty()).then(|| format!("A person is needed first for {}.", named.join(", ")))
 }
 

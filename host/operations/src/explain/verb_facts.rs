@@ -176,7 +176,8 @@ impl Record {
                 self.conditions.kept.as_ref().and_then(|kept| kept.rows).or(self.conditions.rows).unwrap_or_default()
             }
         };
-        let sums = self.rows.iter().flat_map(|rows| &rows.sums).map(|sum| Sum {
+        // A plan adds its sums up, so it leaves out masked ones.
+        let sums = self.rows.iter().flat_map(|rows| &rows.sums).filter(|sum| !sum.is_masked()).map(|sum| Sum {
             query: sum.query.clone(),
             currency: sum.currency.clone(),
             rows: sum.rows,

@@ -77,7 +77,8 @@ impl Watcher {
             Some(job) => store::find_tenant_job(&self.pool, problem.tenant, job).await?,
             None => None,
         };
-        let why = self.cause(problem, job.as_ref()).await?;
+        let masks = store::piece_content::Masks::read(&self.pool, problem.job.as_slice()).await?;
+        let why = masks.apply(&self.cause(problem, job.as_ref()).await?);
         if problems::announce(&self.pool, problem, &why, &common_cause(problem.state.0, &why, job.as_ref())).await? {
             let (job, state) = (problem.job.map(tracing::field::display), label(problem.state.0));
             tracing::warn!(problem = %problem.id, job, state, why, "a file that is owed needs a person (waybill status)");

@@ -69,6 +69,9 @@ pub struct Preview {
 pub struct PreviewedFile {
     /// The name under which the partner would find the file.
     pub name: String,
+    /// For a piece whose name has a value: the name as the bundle writes it.
+    #[serde(skip)]
+    pub name_without_value: Option<String>,
     /// The size of the file as it would be sent.
     pub bytes: u64,
     pub rows: u64,
@@ -154,6 +157,10 @@ impl PreviewedFile {
         let is_whole = file.content.bytes() <= HEAD_BYTES as u64;
         Ok(Self {
             name: file.name.clone().unwrap_or_default(),
+            name_without_value: file
+                .member
+                .clone()
+                .filter(|_| file.piece.as_ref().is_some_and(|one| one.value.is_some())),
             bytes: file.file.bytes(),
             rows: file.rows.unwrap_or(0),
             lines: text.as_ref().map(|text| text.lines().take(options.lines).map(shown_line).collect()),

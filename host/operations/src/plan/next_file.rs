@@ -35,7 +35,11 @@ impl NextFile {
             preview
                 .files()
                 .iter()
-                .map(|one| File { name: one.name.clone(), rows: one.rows, bytes: one.bytes })
+                .map(|one| File {
+                    name: one.name_without_value.as_ref().filter(|_| !shows_content).unwrap_or(&one.name).clone(),
+                    rows: one.rows,
+                    bytes: one.bytes,
+                })
                 .collect()
         };
         let text = |preview: &Preview| {

@@ -48,6 +48,7 @@ pub async fn read(
     typed: &str,
     month: Option<&str>,
     time_zone: Option<String>,
+    by_run: bool,
 ) -> Result<Statement, OperationError> {
     let destination = destinations::existing(pool, tenant, typed).await?;
     let zone = match time_zone {
@@ -59,11 +60,12 @@ pub async fn read(
         OperationError::invalid(format!("{:?} is no month; write 2026-12, or last", month.unwrap_or_default()))
     })?;
     let is_over = time.end <= now;
-    let files = statements::files_between(pool, destination, time, MOST_DELIVERIES).await?.ok_or_else(|| {
-        OperationError::invalid(
-            "a statement has at most 20,000 deliveries, and this month has more; list its jobs instead",
-        )
-    })?;
+    let files =
+        statements::files_between(pool, destination, time, MOST_DELIVERIES, by_run).await?.ok_or_else(|| {
+            OperationError::invalid(
+                "a statement has at most 20,000 deliveries, and this month has more; list its jobs instead",
+            )
+        })?;
     let (partner, destination_name) = state.map(|state| (state.partner, state.name)).unwrap_or_default();
     Ok(Statement {
         partner,

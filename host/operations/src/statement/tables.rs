@@ -53,17 +53,24 @@ pub fn figures(of: &Figures) -> [[String; 2]; 3] {
 
 /// What is unusual about a delivery, in a few words. The statement's notes say what follows from it.
 pub fn remarks(one: &StatedDelivery) -> String {
-    let files = one.totals.files.len() as u64;
+    let files = one.pieces.unwrap_or(one.totals.files.len() as u64);
     let part = one.files_in_set.filter(|all| files < *all && !one.totals.is_forgotten);
     let flags = [
-        (one.totals.is_refused, "refused by the partner"),
+        (
+            one.totals.is_refused,
+            if one.pieces > Some(1) { "at least one refused by the partner" } else { "refused by the partner" },
+        ),
         (one.is_disputed && !one.totals.is_refused, "disputed"),
         (one.may_be_twice, "may have arrived twice"),
         (one.totals.is_forgotten, "forgotten by a restore"),
         (one.totals.has_purged_sums, "amounts purged"),
     ];
     let flags = flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, words)| words.to_owned());
-    let part = part.map(|all| format!("{} of the {} files of its set", grouped(files), grouped(all)));
+    let part = match (part, one.pieces) {
+        (Some(all), None) => Some(format!("{} of the {} files of its set", grouped(files), grouped(all))),
+        (Some(all), Some(_)) => Some(format!("{} of its {} pieces", grouped(files), grouped(all))),
+        (None, pieces) => pieces.map(|pieces| counted(pieces, "piece")),
+    };
     part.into_iter().chain(flags).collect::<Vec<_>>().join(", ")
 }
 

@@ -152,16 +152,20 @@ impl<'a> SetBuild<'a> {
     /// Makes the name of a member's next file, and refuses one that cannot be used.
     fn take_name(&mut self, member: &'a Member, part: Option<u32>) -> Result<String, CallError> {
         self.values.times_and_parameters.day_serial = self.values.serial.map(|_| self.counts.day_serial);
-        let own = [("part", part.unwrap_or(1).to_string()), ("value", self.value.clone().unwrap_or_default())];
-        let name = member.name.fill(&self.values, &own).map_err(invalid)?;
-        check_name(&name).map_err(|error| invalid(error.to_string()))?;
+        let fill = |value: &str| {
+            let own = [("part", part.unwrap_or(1).to_string()), ("value", value.to_owned())];
+            member.name.fill(&self.values, &own).map_err(invalid)
+        };
+        // An error must not quote the value of a piece.
+        let (name, shown) = (fill(self.value.as_deref().unwrap_or_default())?, fill("***")?);
+        check_name(&name).map_err(|error| invalid(error.to_string().replace(&name, &shown)))?;
         let pattern = &self.bundle.manifest.names.final_name;
         if !self.is_archive && !pattern.matches(&name, Parts { key: &self.values.key, ..Parts::default() }) {
-            return Err(invalid(format!("the name {name} does not match names.final of partner.toml, {pattern}")));
+            return Err(invalid(format!("the name {shown} does not match names.final of partner.toml, {pattern}")));
         }
         match self.names.insert(fold_name(&name), member.name.as_str()) {
             Some(other) => Err(invalid(format!(
-                "its name {name} is also that of the member {other}, if letter case is ignored; make their names differ"
+                "its name {shown} is also that of the member {other}, if letter case is ignored; make their names differ"
             ))),
             None => Ok(name),
         }

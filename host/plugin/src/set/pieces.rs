@@ -66,7 +66,13 @@ pub(super) async fn files<'a>(
             part.within(build, rows_of_value.unwrap_or(most_rows), split.bytes, guess).await.map_err(about)?;
         let reported = file.rows.filter(|_| !build.bundle.manifest.merges_rows()).unwrap_or(rows);
         file.rows_read.get_or_insert_default().insert(data.query.clone(), first_row..first_row + rows);
-        file.piece = Some(Piece { key: build.values.key.clone(), value, rows, dropped: rows.saturating_sub(reported) });
+        file.piece = Some(Piece {
+            key: build.values.key.clone(),
+            value,
+            serial: build.values.serial,
+            rows,
+            dropped: rows.saturating_sub(reported),
+        });
         let mut file = build.accept(member, Some(number), name, file);
         let sealed = pack.pack(&file.file).await.map_err(of_host)?;
         let is_plain = file.content.sha256() == file.file.sha256();
@@ -79,6 +85,8 @@ pub(super) async fn files<'a>(
         };
         files.push((OutgoingFile { file: nothing.clone(), content: nothing.clone(), ..file }, sealed, content, labels));
         (first_row, guess) = (first_row + rows, rows);
+        build.values.serial = build.values.serial.map(|serial| serial + 1);
+        destination.inputs.serial = build.values.serial;
     }
     let pack = pack.finish().await.map_err(of_host)?;
     let unpacked = files.into_iter().map(|(mut file, sealed, content, labels)| {

@@ -30,7 +30,8 @@ pub(in crate::cli) struct Statement {
 impl Statement {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let Self { destination, tenant, month, time_zone, csv } = self;
-        let statement = backend.ask(&tenant, None, ShowStatement { destination, month, time_zone }).await?;
+        let by_run = !csv && !output.is_json();
+        let statement = backend.ask(&tenant, None, ShowStatement { destination, month, time_zone, by_run }).await?;
         if csv {
             for note in &statement.notes {
                 output.notice(note);
@@ -53,7 +54,8 @@ fn in_words(statement: &statement::Statement) -> String {
     let deliveries = statement.deliveries.iter().map(|one| {
         let [sent, accepted, refused] = cells(&one.totals.figures);
         let left = format!("{}\n{}", zone.at(one.totals.at.0).strftime("%F %R"), label(one.arrival));
-        let names = one.totals.files.iter().chain(&one.totals.references).map(|name| bounded(name, 200));
+        let run = one.pieces.map(|_| &one.totals.delivery_key);
+        let names = one.totals.files.iter().chain(run).chain(&one.totals.references).map(|name| bounded(name, 200));
         let names = names.chain([remarks(one)]).collect::<Vec<_>>().join("\n");
         [left, names.trim().to_owned(), sent, accepted, refused, bounded(&one.totals.approved_by.join(", "), 200)]
     });

@@ -184,7 +184,8 @@ async fn holder(pool: &Pool, job: Uuid, place: &Place) -> Result<Option<String>,
          SELECT held.delivery_key
          FROM final_names AS held
          JOIN export_jobs AS job ON job.tenant_id = held.tenant_id
-         WHERE job.id = $1 AND name_spaces_overlap(held.endpoint, $2) AND held.directory = $3 AND held.folded_name = $4",
+         WHERE job.id = $1 AND name_spaces_overlap(held.endpoint, $2)
+           AND (held.directory, held.folded_name) IN (($3, $4), ('', name_digest($3, $4)))",
         job,
         place.endpoint,
         place.directory,

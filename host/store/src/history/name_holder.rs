@@ -24,10 +24,18 @@ pub async fn name_holder(
                   name_is_busy(held) AS "busy!"
            FROM final_names AS held
            JOIN export_jobs AS own ON (own.tenant_id, own.delivery_key) <> (held.tenant_id, held.delivery_key)
-           WHERE own.id = $1 AND name_spaces_overlap(held.endpoint, $2) AND held.directory = $3 AND held.folded_name = $4
+           WHERE own.id = $1 AND name_spaces_overlap(held.endpoint, $2)
+             AND (held.directory, held.folded_name) IN (($3, $4), ('', name_digest($3, $4)))
              AND (NOT $5 OR name_is_handed_on(held))
            ORDER BY name_is_busy(held) DESC, held.held_since DESC
            LIMIT 1"#,
-        job, place.endpoint.to_lowercase(), fold_name(place.directory.trim_end_matches('/')), fold_name(place.last_part), is_reused
-    ).fetch_optional(&mut *connection).await.map_err(|error| StoreError::sort(ACT, error))
+        job,
+        place.endpoint.to_lowercase(),
+        fold_name(place.directory.trim_end_matches('/')),
+        fold_name(place.last_part),
+        is_reused
+    )
+    .fetch_optional(&mut *connection)
+    .await
+    .map_err(|error| StoreError::sort(ACT, error))
 }

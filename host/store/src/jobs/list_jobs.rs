@@ -91,7 +91,8 @@ pub async fn list_jobs(
         search.text,
         search.text.as_ref().and_then(|text| text.rsplit('/').next()).map(fold_name),
         search.ids.as_ref().map(|ids| *ids.start()),
-        search.ids.as_ref().map(|ids| *ids.end())
+        search.ids.as_ref().map(|ids| *ids.end()),
+        crate::piece_content::is_masked_at(tenant)
     )
     .fetch_all(&mut *connection)
     .await

@@ -37,6 +37,8 @@ named AS (
     WHERE tenant_id = $1
     UNION ALL
     SELECT id FROM (SELECT id, delivery_key, destination_id, expected_file_name, expected_file_sha256 FROM export_jobs WHERE tenant_id = $1
+                      -- A search for parts of names would spell out a masked value.
+                      AND (NOT $15 OR run_of(export_jobs) IS NULL)
                     ORDER BY created_at DESC, id DESC LIMIT 5000) AS newest
     LEFT JOIN LATERAL (SELECT kept_files.name, sha256 FROM kept_files JOIN uploads ON uploads.id = upload_id
                        WHERE job_id = newest.id AND expected_file_name IS NULL OFFSET 0) AS kept ON true

@@ -50,6 +50,18 @@ pub async fn purge_history(
     let originals: Vec<Uuid> = locked.iter().map(|row| row.id).collect();
     let purge = sqlx::query_file_scalar!("src/retention/history.sql", &originals, age.as_secs_f64());
     let removed = purge.fetch_all(&mut session.0).await.map_err(sort)?;
+    // The last batch is empty, and takes pieces whose history version 0.4.0 has purged.
+    let values = sqlx::query!(
+        "-- store::purge_piece_values
+        SELECT count(purge_piece_value(piece)) FROM (
+            SELECT piece FROM export_jobs AS job JOIN deliveries AS piece USING (tenant_id, delivery_key)
+            WHERE id = ANY ($1) AND purged_at IS NOT NULL AND piece_value IS NOT NULL
+            UNION ALL
+            (SELECT piece FROM deliveries AS piece JOIN export_jobs ON id = original_job_id
+             WHERE cardinality($1) = 0 AND purged_at IS NOT NULL AND piece_value IS NOT NULL LIMIT 5000)) AS purged",
+        &originals
+    );
+    values.fetch_one(&mut session.0).await.map_err(sort)?;
     Ok(HistoryBatch { removed, next: locked.last().map(|row| HistoryCursor(row.created_at, row.id)) })
 }
 

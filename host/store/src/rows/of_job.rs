@@ -14,6 +14,7 @@ use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::timestamp::Timestamp;
 use crate::owed::problems::FileState;
+use crate::piece_content::{MASK, is_amount_masked};
 
 /// The rows of a job whose destination has a `row_key`.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -56,7 +57,7 @@ pub struct OwedByDelivery {
     pub has_counted: bool,
 }
 
-/// Exact decimal sums of the rows in a file.
+/// Exact decimal sums of the rows in a file. Those of a piece are `***` without the role `downloader`.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct AmountSum {
     pub query: String,
@@ -68,6 +69,12 @@ pub struct AmountSum {
     pub sent: String,
     pub accepted: Option<String>,
     pub refused: Option<String>,
+}
+
+impl AmountSum {
+    pub fn is_masked(&self) -> bool {
+        self.sent == MASK
+    }
 }
 
 /// What the state of a job means for the rows in its file.
@@ -144,7 +151,21 @@ pub async fn read(pool: &Pool, job: Uuid) -> Result<RowsOfJob, StoreError> {
            SELECT describe_rows_of($1) AS "rows!: Json<RowsOfJob>""#,
         job
     );
-    Ok(run!(pool, "describe_rows_of", query.fetch_one)?.0)
+    let mut rows = run!(pool, "describe_rows_of", query.fetch_one)?.0;
+    mask_sums(pool, job, &mut rows.sums).await?;
+    Ok(rows)
+}
+
+/// Masks the sums of a piece, unless the request's caller may see content.
+pub(crate) async fn mask_sums(pool: &Pool, job: Uuid, sums: &mut [AmountSum]) -> Result<(), StoreError> {
+    if !sums.is_empty() && is_amount_masked(pool, job).await? {
+        for sum in sums {
+            for figure in [Some(&mut sum.sent), sum.accepted.as_mut(), sum.refused.as_mut()].into_iter().flatten() {
+                MASK.clone_into(figure);
+            }
+        }
+    }
+    Ok(())
 }
 
 pub async fn has_debts(pool: &Pool, job: Uuid) -> Result<bool, StoreError> {

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use waybill_tests::SftpPartner;
+use waybill_tests::api_host::receiver;
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
+use waybill_tests::{ApiHost, SftpPartner};
 
 use super::{DESTINATIONS, MANIFEST, add, dump_while_stopped, lines, payments, sql, state};
 use crate::kept_files::statements::zone_at_noon;
+use crate::owed::messages::mail_server;
 
 const BY_ORDER: &str = "name = 'order-{value}.csv'\npieces = { by = 'id' }";
 const RUN: &str = "waybill job create --destination acme --wait --timeout 2min --key";
@@ -18,7 +20,6 @@ pub(super) async fn warehouse() -> anyhow::Result<SftpPartner> {
     sql(&acme, "INSERT INTO source.payments VALUES (2, 20), (3, 10)");
     acme.edit(DESTINATIONS, "ORDER BY id", "ORDER BY id, amount");
     acme.edit(DESTINATIONS, "row_key = ['id']", "row_key = ['id', 'amount']\namount = 'amount'");
-    acme.edit(MANIFEST, "final = \"{key}.csv\"", "final = \"order-*.csv\"");
     acme.edit(MANIFEST, "[contract]", &format!("[[member]]\nquery = 'rows'\n{BY_ORDER}\n[contract]"));
     Ok(acme)
 }
@@ -93,6 +94,10 @@ async fn a_restore_and_a_cancellation_in_the_middle_of_a_run_lose_no_order_and_r
     let acme = warehouse().await?;
     // The build is one start, so only one piece can leave.
     acme.edit(DESTINATIONS, "[destination.rules]", "[destination.rules]\nrate = { jobs = 2, seconds = 3600 }");
+    acme.edit(DESTINATIONS, "[destination.rules]", "[destination.rules]\nserial = { first = 1 }");
+    let numbered =
+        "builder = { builtin = 'fixed-width' }\noptions = { columns = 'id=13', trailer = 'IEA*{serial:9}=13' }";
+    acme.edit(MANIFEST, BY_ORDER, &format!("{BY_ORDER}\n{numbered}"));
     let host = dump_while_stopped(&acme, acme.host().await?).await?;
     acme.create("mon");
     acme.tells("mon", "1 of 3 delivered").await?;
@@ -111,6 +116,8 @@ async fn a_restore_and_a_cancellation_in_the_middle_of_a_run_lose_no_order_and_r
     let _host = super::edited(&acme, host, "jobs = 2", "jobs = 99").await?;
     acme.run(&format!("{RUN} tue")).says(0, &["2 of 2 delivered"]);
     assert_eq!((arrivals(&acme, [1, 2, 3]), state(&acme, "mon").as_str()), ([1; 3], "dismissed"));
+    let numbers = BTreeSet::from([1, 2, 3].map(|order| lines(&acme, &format!("order-{order}")).pop().unwrap()));
+    assert_eq!(numbers.iter().filter(|line| line.starts_with("IEA*0")).count(), 3, "{numbers:?}");
     Ok(())
 }
 
@@ -130,6 +137,7 @@ async fn values_and_rules_that_pieces_cannot_have_are_refused_with_the_cause() -
         (DESTINATIONS, "send = 'once'", "send = 'all'", "needs a `row_key`, with"),
         (DESTINATIONS, "send = 'once'", "send = 'once'\nmax_rows = 2", "could leave some rows of a value out"),
         (DESTINATIONS, "[destination.rules]", "[destination.rules]\nin_order = true", "remove `in_order`"),
+        (DESTINATIONS, "[destination.rules]", "[destination.rules]\nserial = { first = 1, last = 9 }", "remove `last`"),
         (MANIFEST, "by = 'id'", "by = 'order'", "the query has only id, amount"),
         (MANIFEST, BY_ORDER, "name = 'order-{key}.csv'\npieces = { rows = 1, bytes = 999 }", "-p4.csv"),
         (MANIFEST, BY_ORDER, "name = 'order-{key}-{part}.csv'\nsplit = { rows = 3, bytes = 18 }", "-4.csv"),
@@ -148,5 +156,94 @@ async fn values_and_rules_that_pieces_cannot_have_are_refused_with_the_cause() -
     test_with("[7]\n[7]\n[8]\n").says(0, &["members"]);
     let said = test_with("[7]\n[null]\n").said;
     assert!(said.contains("FAILED") && said.contains("null"), "{said}");
+    Ok(())
+}
+
+#[track_caller]
+fn has_no_content(text: &str) {
+    let has_content = |line: &&str| ["CANARY", "canary", "321.99", "765.43"].iter().any(|word| line.contains(word));
+    assert_eq!(text.lines().filter(has_content).collect::<Vec<_>>(), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn values_and_amounts_of_pieces_reach_only_a_downloader_and_a_purge_keeps_only_their_names_taken()
+-> anyhow::Result<()> {
+    let acme = warehouse().await?;
+    acme.edit(DESTINATIONS, "SELECT id, amount FROM source.payments", "SELECT id, amount FROM source.pay");
+    sql(&acme, "CREATE TABLE source.pay (id, amount) AS VALUES ('CANARYA', 4321.99), ('CANARYB', 8765.43)");
+    acme.edit(DESTINATIONS, "[destination.rules]", "[destination.rules]\nkeep_rows = '1s'\nkeep_files = '1h'");
+    acme.edit(
+        "waybill.toml",
+        "sweeper =",
+        "retention = { history = '1s', events = '1s', idempotency_keys = '1s' }\nsweeper =",
+    );
+    has_no_content(&acme.run("waybill config plan partners").says(0, &["order-{value}.csv (1 row"]).said);
+    acme.ok("echo whsec_YSBzZWNyZXQgb2YgdGhlIHRlc3RzLCBsb25nIGVub3VnaA== >secret");
+    let ((mail, channel), (hook, url)) = (mail_server(&acme).await?, receiver(&acme).await?);
+    let channels = format!("{channel}[[webhook]]\nname = 'shop'\nurl = '{url}'\nsecret_file = 'secret'");
+    let acme = ApiHost::of(acme, &channels).await?;
+    acme.server.once(When::Before, Action::Write, Fault::Cut);
+    acme.run(&format!("{RUN} mon")).says(4, &["1 of 2 delivered, 1 failed"]);
+    let (sent, name, amount) = match only_problem(&acme, "mon").as_str() {
+        "mon-p1" => ("mon-p2", "order-CANARYB", "8765.43"),
+        _ => ("mon-p1", "order-CANARYA", "4321.99"),
+    };
+    acme.ok(&format!("waybill job resend {sent} --name {name}-copy.csv --reason lost --wait"));
+    for process in [&mail, &hook] {
+        process.logs("order-***.csv").await?;
+    }
+
+    // Every route that reads is asked about the run and about each piece.
+    let clerk = acme.client("clerk --role operator --role replacer --all-tenants");
+    let document = clerk.get("/v1/openapi.json").json;
+    let routes = document["paths"].as_object().unwrap().iter().filter(|(_, route)| route["get"].is_object());
+    let paths = routes.flat_map(|(path, _)| ["mon", "mon-p1", "mon-p2"].map(|job| path.replace("{job}", job)));
+    let paths: BTreeSet<_> = paths.map(|path| path.replace("{destination}", "acme")).collect();
+    // The statement has the total of the run, of which only one piece has arrived so far.
+    for path in
+        paths.iter().filter(|path| !path.contains('{') && !path.ends_with("/statement") && *path != "/v1/events")
+    {
+        let reply = clerk.get(path);
+        assert!(reply.status < 500, "{path}: {reply:?}");
+        has_no_content(&format!("{path}: {}", reply.text));
+    }
+    let as_clerk = |command: &str| acme.run(&format!("{} waybill {command}", clerk.environment()));
+    has_no_content(
+        &as_clerk(&format!("job explain {sent}/resend-1 --full; waybill job explain {sent} --full"))
+            .says(0, &["order-***-copy.csv", "add up to ***"])
+            .said,
+    );
+    has_no_content(&as_clerk("job give-up mon --rows owed --reason phoned --dry-run").says(0, &["1 row"]).said);
+    as_clerk("job list --search ANAR").omits(&["mon-p1"]);
+    acme.client("dora --role downloader").get(&format!("/v1/jobs/{sent}/receipt")).is(200, &[name, amount]);
+
+    acme.ok("waybill job give-up mon --rows written-off --reason phoned");
+    sql(&acme, "INSERT INTO source.pay VALUES ('CANARYC', 1321.99), ('CANARYD', 1765.43)");
+    let stream = acme.start(&format!(
+        "exec curl -sN {}/v1/events -H 'Accept: text/event-stream' -H 'Authorization: Bearer {}'",
+        clerk.url, clerk.token
+    ))?;
+    stream.logs("stream.position").await?;
+    acme.ok(&format!("{RUN} tue"));
+    as_clerk("partner statement acme --csv").says(0, &["3087.42", "1 of its 2 pieces"]).omits(&["CANARY", "1765.43"]);
+    acme.run("waybill partner statement acme").says(0, &["tue", "3,087.42"]).omits(&["CANARY"]);
+    acme.run("waybill partner statement acme --csv").says(0, &["order-CANARYD.csv", "1765.43"]);
+    stream.logs("order-***.csv").await?;
+    mail.logs("no longer needs a person").await?;
+    for process in [&mail, &hook, &stream] {
+        has_no_content(&process.log());
+    }
+
+    let remove = "for job in {mon,tue}-p{1,2}; do waybill job remove-file $job --reason erasure; done";
+    let left = "SELECT 'left', (SELECT count(piece_value) FROM deliveries) + (SELECT count(*) FROM row_amounts) \
+                + (SELECT count(*) FROM events WHERE detail::text LIKE '%order-%')";
+    acme.until(&format!("{remove}; waybill purge --admin-url $DB; psql $DB -Atc \"{left}\""), "left|0").await?;
+    has_no_content(&acme.ok("pg_dump --data-only --exclude-schema source $DB").stdout);
+    acme.server.collect("/order-CANARYC.csv");
+    sql(&acme, "DELETE FROM source.pay WHERE id <> 'CANARYC'");
+    acme.run(&format!("{RUN} wed")).says(4, &["0 of 1 delivered, 1 failed"]);
+    assert_eq!(acme.server.appearances("/order-CANARYC.csv").len(), 1);
+    acme.host.logs("order-***.csv").await?;
+    has_no_content(&acme.host.log());
     Ok(())
 }

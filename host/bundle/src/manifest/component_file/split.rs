@@ -51,7 +51,7 @@ impl Split {
             (None, Some(one)) if one.rows > Some(MOST_ROWS) => {
                 fault("pieces", &format!("a piece can have at most {MOST_ROWS} rows"))
             }
-            (None, Some(_)) if !(has_column || name.has("key") || name.has("part")) => {
+            (None, Some(_)) if !(has_column || name.has("key") || name.has("part") || name.has("serial")) => {
                 fault("name", "all pieces would have the same name; add {key} to it, which differs for each")
             }
             (None, Some(one)) => Ok(Some(Self { makes_pieces: true, ..one })),

@@ -3233,6 +3233,25 @@ END $$;
 COMMENT ON FUNCTION guard_export_jobs_update IS
     'Refuses edges that the login may not take, and changes of what never changes.';
 
+CREATE OR REPLACE FUNCTION guard_purged() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    -- The purge itself goes on to mask a piece's value.
+    IF NEW.expected_file_name <> OLD.expected_file_name
+       AND NEW.expected_file_name LIKE '%***%'
+       AND to_jsonb(NEW) - 'expected_file_name' = to_jsonb(OLD) - 'expected_file_name'
+    THEN
+        RETURN NEW;
+    END IF;
+    -- A person's replacement has locked its original, so it and a purge take turns.
+    IF TG_OP = 'UPDATE' OR (SELECT purged_at FROM export_jobs WHERE id = NEW.replaces_job_id) IS NOT NULL THEN
+        RAISE EXCEPTION 'the history of this delivery was purged' USING ERRCODE = 'WB007';
+    END IF;
+    RETURN NEW;
+END $$;
+COMMENT ON FUNCTION guard_purged IS
+    'Refuses to change or replace a purged job: its scope, and the evidence for a decision, are gone.';
+
 CREATE OR REPLACE FUNCTION exhausted_sessions(destination uuid, who uuid) RETURNS bigint LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
@@ -4070,7 +4089,8 @@ RETURNS TABLE(job uuid, delivery_key text, serial bigint, is_open boolean, is_fi
 LANGUAGE sql STABLE AS $$
     SELECT original.id, original.delivery_key, turn.serial,
            turn.released_by IS NULL AND original.purged_at IS NULL AND NOT key.delivered, key.delivered OR key.named,
-           NOT public.history_is_known(NULL, original.known_system, original.known_timeline, true)
+           original.piece_of IS NULL
+               AND NOT public.history_is_known(NULL, original.known_system, original.known_timeline, true)
     FROM public.turns AS turn
     JOIN public.export_jobs AS original ON original.id = turn.original_job_id
     CROSS JOIN LATERAL (
@@ -4323,6 +4343,7 @@ BEGIN
         JOIN public.export_jobs AS original ON original.id = turn.original_job_id
         JOIN public.export_jobs AS job USING (tenant_id, delivery_key)
         WHERE turn.released_by IS NULL
+          AND original.piece_of IS NULL
           AND EXISTS (SELECT FROM public.destinations WHERE id = destination AND rules ? 'in_order')
         HAVING NOT bool_or(job.status = 'Completed')
     );
@@ -4659,15 +4680,24 @@ END $$;
 COMMENT ON FUNCTION first_due IS
     'When the original of this job''s key could start. Of two deliveries, the one with the later time is the newer.';
 
+CREATE OR REPLACE FUNCTION name_digest(directory text, folded_name text) RETURNS text LANGUAGE sql STABLE
+    RETURN '/' || encode(sha256(convert_to(directory || '/' || folded_name, 'UTF8')), 'hex');
+COMMENT ON FUNCTION name_digest IS
+    'What stands for the name of a purged piece, beside an empty directory. No real name has a slash in its last part.';
+
 CREATE OR REPLACE FUNCTION guard_final_names() RETURNS trigger
 LANGUAGE plpgsql AS $$
 BEGIN
+    IF NEW.folded_name = public.name_digest(OLD.directory, OLD.folded_name) THEN
+        RETURN NEW;
+    END IF;
     -- Overlapping name spaces have a row each, so no row's lock puts their writers in order.
     PERFORM pg_advisory_xact_lock(hashtext(NEW.directory), hashtext(NEW.folded_name));
     IF EXISTS (
         SELECT FROM public.final_names AS held
-        WHERE held.folded_name = NEW.folded_name
-          AND held.directory = NEW.directory
+        WHERE (held.directory, held.folded_name) IN (
+                  (NEW.directory, NEW.folded_name), ('', public.name_digest(NEW.directory, NEW.folded_name))
+              )
           AND public.name_spaces_overlap(held.endpoint, NEW.endpoint)
           AND (held.tenant_id, held.delivery_key) <> (NEW.tenant_id, NEW.delivery_key)
           AND (
@@ -5146,6 +5176,42 @@ COMMENT ON FUNCTION announce_problem IS
 REVOKE ALL ON FUNCTION announce_problem FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION announce_problem TO waybill_recovery;
 
+CREATE OR REPLACE FUNCTION message_type(event_type text, incident jsonb) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE
+        -- A request for an approval is no fault, so it needs no all-clear.
+        WHEN incident ? 'approvals' THEN CASE event_type WHEN 'incident.opened' THEN 'approval.requested' END
+        ELSE event_type
+    END
+$$;
+COMMENT ON FUNCTION message_type IS
+    'The type to which a channel of mail or chat must subscribe to get this event. It is null if none gets it.';
+REVOKE ALL ON FUNCTION message_type FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION announce_incident(what text, incident incidents, told jsonb) RETURNS bigint
+LANGUAGE plpgsql AS $$
+DECLARE
+    nobody constant uuid := '00000000-0000-0000-0000-000000000000';
+    tenant uuid := coalesce(incident.tenant_id, nobody);
+    event bigint;
+BEGIN
+    INSERT INTO events (type, tenant_id, destination_id, job_id, detail)
+    VALUES (what, tenant, coalesce((told #>> '{files,0,destination}')::uuid, nobody), (told #>> '{files,0,job}')::uuid,
+            jsonb_build_object('why', incident.why, 'incident', told - 'subjects'))
+    RETURNING id INTO event;
+    PERFORM add_to_channel(event, kind || ':' || name) FROM webhooks
+    WHERE coalesce(tenant_id, tenant) = tenant
+      AND CASE kind
+          WHEN 'notify' THEN message_type(what, told) = ANY (types) AND incident.joint_id IS NULL
+          ELSE what = ANY (types) AND incident.tenant_id IS DISTINCT FROM nobody
+      END;
+    RETURN event;
+END $$;
+COMMENT ON FUNCTION announce_incident IS
+    'Writes the event of an incident. Mail and chat get a joint incident in place of its parts, and webhooks get only '
+    'the parts.';
+REVOKE ALL ON FUNCTION announce_incident FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION announce_incidents(quiet interval, longest interval) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -5250,12 +5316,18 @@ GRANT EXECUTE ON FUNCTION announce_incidents TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION tell_open_incidents() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    added text[] := ARRAY(SELECT unnest(NEW.types) EXCEPT SELECT unnest(OLD.types) WHERE OLD.kind = 'notify');
 BEGIN
-    IF TG_OP = 'INSERT' OR OLD.types = '{}' OR OLD.kind <> 'notify' THEN
+    IF added <> '{}' THEN
         PERFORM lock_incidents();
         PERFORM add_to_channel(id, 'notify:' || NEW.name)
         FROM (
-            SELECT id FROM events WHERE id IN (SELECT event_id FROM incidents WHERE joint_id IS NULL) ORDER BY id
+            SELECT id
+            FROM events
+            WHERE id IN (SELECT event_id FROM incidents WHERE joint_id IS NULL)
+              AND message_type(type, detail -> 'incident') = ANY (added)
+            ORDER BY id
         ) AS announcement;
     END IF;
     RETURN NULL;
@@ -5570,7 +5642,22 @@ END $$;
 COMMENT ON FUNCTION files_that_left IS 'The files that have reached a destination in this time, or may have.';
 REVOKE ALL ON FUNCTION files_that_left FROM PUBLIC;
 
-CREATE OR REPLACE FUNCTION statement_of(destination uuid, since timestamptz, before timestamptz, most integer) RETURNS jsonb
+CREATE OR REPLACE FUNCTION line_of_run(run uuid, pieces bigint) RETURNS jsonb LANGUAGE plpgsql STABLE STRICT AS $$
+BEGIN
+    RETURN (
+        SELECT jsonb_build_object(
+            'job', id, 'delivery_key', delivery_key, 'files', '[]'::jsonb, 'references', '[]'::jsonb, 'pieces', pieces,
+            'files_in_set', describe_pieces(one) -> 'total'
+        )
+        FROM export_jobs AS one
+        WHERE id = run
+    );
+END $$;
+COMMENT ON FUNCTION line_of_run IS 'What a statement says of a run in the place of its pieces'' names.';
+REVOKE ALL ON FUNCTION line_of_run FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION statement_of(destination uuid, since timestamptz, before timestamptz, most integer, by_run boolean)
+RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
 BEGIN
     IF (
@@ -5610,9 +5697,10 @@ BEGIN
                                ELSE (file_state((job).tenant_id, owed_key(job))).state = 'contradicted'
                            END
                        )
-                   ) AS told
-            FROM files_that_left(destination, since, before)
-            GROUP BY owed_key(job), arrival
+                   ) || coalesce(line_of_run(run, count(*)), '{}') AS told
+            FROM files_that_left(destination, since, before),
+                 LATERAL (SELECT CASE WHEN by_run THEN run_of(job) END AS run) AS piece
+            GROUP BY run, CASE WHEN run IS NULL THEN owed_key(job) END, arrival
         ),
         summed AS (
             SELECT arrival, query, currency, sum(rows) AS rows, sum(sent)::text AS sent,
@@ -5785,9 +5873,22 @@ BEGIN
     IF obstacle_of_rows(whole.id, int4multirange(positions), false) IS NOT NULL THEN
         RETURN 'RowsMovedOn';
     END IF;
+    IF pieces #>> '{0,serial}' IS NOT NULL THEN
+        -- A person who states the last number takes this lock too.
+        PERFORM pg_advisory_xact_lock(hashtextextended(own.destination_id::text, 2));
+        -- These numbers are never given back, so a piece that a backup has still owns its number after a restore.
+        UPDATE serial_numbers
+        SET last = (pieces #>> '{-1,serial}')::bigint, spent_through = (pieces #>> '{-1,serial}')::bigint
+        WHERE destination_id = own.destination_id
+          AND (next_serial(destination_id, NULL)).number = (pieces #>> '{0,serial}')::bigint
+          AND NOT serial_is_held(destination_id);
+        IF NOT FOUND THEN
+            RETURN 'CounterMovedOn';
+        END IF;
+    END IF;
     FOR piece IN
         SELECT gen_random_uuid() AS job, * FROM jsonb_to_recordset(pieces) AS one (
-            key text, value text, start integer, "end" integer, taken integer, dropped integer,
+            key text, value text, serial bigint, start integer, "end" integer, taken integer, dropped integer,
             upload_id uuid, clear_upload_id uuid, name text, row_count bigint, is_encrypted boolean)
     LOOP
         PERFORM FROM uploads WHERE id = piece.upload_id AND removed_at IS NULL AND bytes IS NOT NULL FOR SHARE;
@@ -5806,12 +5907,17 @@ BEGIN
             coalesce(own.replaces_job_id, named)
         );
         INSERT INTO kept_files (
-            job_id, upload_id, clear_upload_id, name, row_count, is_encrypted, is_fixed, keep, needs_second_person
+            job_id, upload_id, clear_upload_id, name, row_count, is_encrypted, is_fixed, keep, needs_second_person,
+            serial
         )
         VALUES (
             piece.job, piece.upload_id, piece.clear_upload_id, piece.name, piece.row_count, piece.is_encrypted, true,
-            keep_for, false
+            keep_for, false, piece.serial
         );
+        INSERT INTO turns (original_job_id, destination_id, serial, round, counted_on, day_serial, rows_before)
+        SELECT piece.job, destination_id, piece.serial, round, counts.*
+        FROM serial_numbers, next_counts(destination_id, time_in_names(named), piece.serial) AS counts
+        WHERE destination_id = own.destination_id AND piece.serial IS NOT NULL;
         INSERT INTO row_batches (
             record_id, kind, job_id, attempt_id, send, began_at, built_at, scope_digest, since, counts_debts,
             period_end, source_time, rows_read, rows_taken, rows_dropped, has_debts
@@ -5832,7 +5938,7 @@ BEGIN
     RETURN 'Done';
 END $$;
 COMMENT ON FUNCTION add_pieces IS
-    'Creates the jobs of some consecutive pieces, and gives each its stored file and its rows.';
+    'Creates the jobs of some consecutive pieces, and gives each its stored file, its number and its rows.';
 REVOKE ALL ON FUNCTION add_pieces FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION add_pieces TO waybill_worker;
 
@@ -6093,6 +6199,55 @@ REVOKE ALL ON FUNCTION state_with_pieces FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION state_with_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+CREATE OR REPLACE FUNCTION without_value(words text, value text) RETURNS text LANGUAGE sql IMMUTABLE
+RETURN CASE
+    -- Masking the 2 in a date too would show which value it was.
+    WHEN value ~ '^[0-9]{1,3}$' AND value = ANY (regexp_split_to_array(words, '[^0-9]+'))
+        THEN regexp_replace(words, '(?<![0-9])' || value || '(?![0-9])', '***', 'g')
+    ELSE replace(words, value, '***')
+END;
+COMMENT ON FUNCTION without_value IS 'A name with three stars in the place of a piece''s value.';
+
+CREATE OR REPLACE FUNCTION piece_masks(ids uuid[], except_tenants uuid[]) RETURNS TABLE (clear text, masked text)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
+SET enable_seqscan = off AS $$
+DECLARE
+    piece record;
+BEGIN
+    FOR piece IN
+        SELECT job, piece_value AS value
+        FROM export_jobs AS job,
+             LATERAL (
+                 SELECT piece_value FROM deliveries WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
+                 OFFSET 0
+             ) AS delivery
+        WHERE id = ANY (ids || ARRAY(SELECT job_id FROM answer_parts WHERE answer_id = ANY (ids)))
+          AND coalesce(piece_of, resends, replaces_job_id) IS NOT NULL
+          AND tenant_id <> ALL (except_tenants)
+          AND piece_value IS NOT NULL
+    LOOP
+        RETURN QUERY
+        SELECT DISTINCT form, without_value(form, piece.value)
+        FROM (
+            VALUES (piece.value), ((piece.job).expected_file_name), (reference_of(piece.job))
+            UNION ALL
+            SELECT name FROM kept_files WHERE job_id = (piece.job).id
+            UNION ALL
+            SELECT (SELECT name FROM answers WHERE id = answer_id) FROM answer_parts WHERE job_id = (piece.job).id
+        ) AS known (name),
+             regexp_replace(name, '^.*/', '') AS base,
+             unnest(ARRAY[name, base, regexp_replace(base, '(\.[A-Za-z][A-Za-z0-9]{0,4})+$', '')]) AS form
+        -- The key names the job in commands, and has a short value in it only by chance.
+        WHERE strpos(form, piece.value) > 0 AND form <> (piece.job).delivery_key;
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION piece_masks IS
+    'The values of the pieces that these ids of jobs or answers stand for, and the names that contain them, each with '
+    'its masked form.';
+REVOKE ALL ON FUNCTION piece_masks FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION piece_masks TO waybill_api, waybill_dispatcher, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
 CREATE OR REPLACE FUNCTION newer_delivery(own export_jobs) RETURNS TABLE (newer_job uuid, arrived boolean)
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -6282,8 +6437,8 @@ BEGIN
     END IF;
     key := first.delivery_key || '/resend-'
         || (SELECT count(*) + 1 FROM export_jobs WHERE resends = first.id AND replaces_job_id IS NULL);
-    INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, partner_key, resend_reason)
-    SELECT tenant_id, key, new_job, coalesce(partner_key, delivery_key), reason
+    INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, partner_key, resend_reason, piece_value)
+    SELECT tenant_id, key, new_job, coalesce(partner_key, delivery_key), reason, piece_value
     FROM deliveries WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key;
     INSERT INTO export_jobs (
         id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, woken_at,
@@ -7087,6 +7242,9 @@ BEGIN
                             WHERE job.status = 'Queued' AND id = (SELECT public.job_ahead(job))
                         )
                     )
+                    -- Pieces have numbers without an order.
+                    WHEN destination.rules ? 'serial'
+                        THEN jsonb_build_object('serial_held', public.serial_is_held(destination.id), 'holds_up', false)
                 END
             ) || public.kept_file_conditions(job)
         ) || public.name_wait_conditions(job)
@@ -8328,6 +8486,13 @@ BEGIN
     WHERE destination_id = turn.destination_id
       AND turn.serial IS NOT NULL
       AND (turn.day IS NOT NULL OR (round, coalesce(last, -1)) < (turn.round, turn.serial));
+    -- Pieces are sent in any order, and the next counts follow from the latest turn.
+    UPDATE turns SET position = DEFAULT
+    FROM serial_numbers AS counter
+    WHERE counter.destination_id = turn.destination_id
+      AND (turns.destination_id, turns.round, serial) = (counter.destination_id, counter.round, last)
+      AND day IS NULL
+      AND (SELECT piece_of FROM export_jobs WHERE id = turn.original_job_id) IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION return_turn IS
     'Gives a delivery its turn and its serial number again, and moves the counter past that number.';
@@ -9127,6 +9292,33 @@ COMMENT ON FUNCTION retire_uploads IS 'Marks and returns the uploads that nothin
 REVOKE ALL ON FUNCTION retire_uploads FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION retire_uploads TO waybill_recovery;
 
+CREATE OR REPLACE FUNCTION purge_piece_value(piece deliveries) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    value text := piece.piece_value;
+    job export_jobs;
+BEGIN
+    FOR job IN SELECT * FROM export_jobs WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key LOOP
+        UPDATE file_references SET reference = without_value(reference, value)
+        WHERE destination_id = job.destination_id
+          AND sha256 = (SELECT sha256 FROM kept_files JOIN uploads ON id = upload_id WHERE job_id = job.id);
+        UPDATE export_jobs SET expected_file_name = without_value(expected_file_name, value)
+        WHERE id = job.id AND expected_file_name <> without_value(expected_file_name, value);
+        UPDATE kept_files SET name = without_value(name, value) WHERE job_id = job.id;
+        UPDATE final_name_uses SET directory = '', folded_name = name_digest(directory, folded_name)
+        WHERE job_id = job.id;
+        UPDATE events SET detail = detail || jsonb_build_object('why', without_value(detail ->> 'why', value))
+        WHERE job_id = job.id AND type = 'job.contradicted';
+        DELETE FROM quotes WHERE job_id = job.id AND kind IN ('name', 'stem', 'reference') AND strpos(quote, value) > 0;
+    END LOOP;
+    UPDATE final_names SET directory = '', folded_name = name_digest(directory, folded_name)
+    WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key;
+    UPDATE problems SET why = without_value(why, value)
+    WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key;
+    UPDATE deliveries SET piece_value = NULL WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key;
+END $$;
+COMMENT ON FUNCTION purge_piece_value IS 'Removes a piece''s value from the rows that outlast its history.';
+REVOKE ALL ON FUNCTION purge_piece_value FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION may_purge_rows(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
     before timestamptz := (
@@ -9612,7 +9804,7 @@ REVOKE ALL ON FUNCTION claim_balance FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION claim_balance TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION record_balance(
-    destination uuid, queries text, said text, failed boolean, batches bigint[], not_run text
+    destination uuid, queries text, said text, failed boolean, batches bigint[], not_run text, counted jsonb
 ) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
@@ -9626,11 +9818,15 @@ BEGIN
         GROUP BY record_id
     ) AS reached
     WHERE known.id = reached.record_id AND reached.horizon < checked_since AND NOT failed;
-    INSERT INTO row_balances AS last
-    VALUES (destination, clock_timestamp() + interval '1 day', queries, clock_timestamp(), said, failed, not_run)
+    INSERT INTO row_balances AS last (
+        destination_id, due_at, query_digest, ended_at, sentence, has_failed, why_incomplete, figures
+    )
+    VALUES (
+        destination, clock_timestamp() + interval '1 day', queries, clock_timestamp(), said, failed, not_run, counted
+    )
     ON CONFLICT (destination_id) DO UPDATE
     SET due_at = CASE WHEN failed THEN last.due_at ELSE excluded.due_at END, ended_at = excluded.ended_at,
-        sentence = said, has_failed = failed, why_incomplete = not_run;
+        sentence = said, has_failed = failed, why_incomplete = not_run, figures = counted;
 END $$;
 COMMENT ON FUNCTION record_balance IS 'Keeps the result of a destination''s balance.';
 REVOKE ALL ON FUNCTION record_balance FROM PUBLIC;
@@ -10803,6 +10999,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
             WHERE destination_id = destination AND retired_at IS NULL
         ),
         'balanced_at', (SELECT ended_at FROM row_balances WHERE destination_id = destination),
+        'balance_figures', coalesce((SELECT figures FROM row_balances WHERE destination_id = destination), '[]'),
         'balance', (SELECT sentence FROM row_balances WHERE destination_id = destination)
     )
 $$;
@@ -12240,6 +12437,15 @@ COMMENT ON FUNCTION standing_of_piece IS
     'later piece, as when an API was busy) or unsent (given up, replaced or too late).';
 REVOKE ALL ON FUNCTION standing_of_piece FROM PUBLIC;
 
+CREATE OR REPLACE FUNCTION run_of(job export_jobs) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF job.resends IS NULL THEN
+        RETURN job.piece_of;
+    END IF;
+    RETURN (SELECT piece_of FROM public.export_jobs WHERE id = job.resends);
+END $$;
+COMMENT ON FUNCTION run_of IS 'The run of a piece, or of the resend of a piece. Null for any other job.';
+
 CREATE OR REPLACE FUNCTION is_queued_piece(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN coalesce(
@@ -12374,20 +12580,47 @@ COMMENT ON FUNCTION retire_destination IS
 REVOKE ALL ON FUNCTION retire_destination FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION retire_destination TO waybill_api;
 
+CREATE OR REPLACE FUNCTION revision_of(revision integer, digest text) RETURNS text LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN revision = 0 THEN split_part(digest, '-', 1) ELSE revision::text END;
+COMMENT ON FUNCTION revision_of IS
+    'Identifies the partner.toml of a version, by its number or else by the digest of its contents.';
+
 CREATE OR REPLACE FUNCTION may_take_effect(
     own_host text, own_directory text, occasion text, destination uuid, own_revision integer, own_digest text
 ) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     in_force public.destination_versions;
+    own CONSTANT text := public.revision_of(own_revision, own_digest);
+    -- The revisions that this host's directory was last seen with.
+    seen text[];
 BEGIN
     SELECT * INTO in_force
     FROM public.destination_versions
     WHERE destination_id = destination AND in_force_since IS NOT NULL;
-    IF NOT FOUND OR in_force.digest = own_digest OR own_revision > in_force.revision THEN
+    IF NOT FOUND OR in_force.digest = own_digest OR own_revision > nullif(in_force.revision, 0) THEN
         RETURN true;
     END IF;
-    IF own_revision = in_force.revision
+    -- Without two numbers, only the history tells which partner.toml is newer.
+    IF 0 IN (own_revision, in_force.revision) AND own <> public.revision_of(in_force.revision, in_force.digest) THEN
+        seen := ARRAY(
+            SELECT public.revision_of(revision, digest)
+            FROM public.served_versions JOIN public.destination_versions USING (destination_id, digest)
+            WHERE destination_id = destination AND directory = own_directory
+              AND (occasion <> 'edit' OR host_id = own_host)
+        );
+        -- An edit of destinations.toml alone does not make the partner.toml beside it newer.
+        IF occasion = 'edit' AND own <> ALL (seen) THEN
+            RETURN true;
+        END IF;
+        -- A revision that was replaced returns only in a directory that had the one in force.
+        IF public.revision_of(in_force.revision, in_force.digest) <> ALL (seen) AND EXISTS (
+            SELECT FROM public.destination_versions
+            WHERE destination_id = destination AND chosen_at IS NOT NULL AND public.revision_of(revision, digest) = own
+        ) THEN
+            RETURN false;
+        END IF;
+    ELSIF own_revision = in_force.revision
        AND (
            occasion = 'edit'
            OR in_force.chosen_at < (
@@ -12460,6 +12693,17 @@ BEGIN
     END IF;
     UPDATE destination_versions SET in_force_since = NULL
     WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL RETURNING * INTO former;
+    -- A bundle that is numbered again may use an earlier number for other contents.
+    IF own.revision > 0
+       AND EXISTS (SELECT FROM destination_versions WHERE destination_id = own.destination_id AND revision = 0)
+    THEN
+        UPDATE destination_versions
+        SET (query_digest, parameters, description, required_parameters, typed_parameters, receiver) = (
+            SELECT query_digest, parameters, description, required_parameters, typed_parameters, receiver
+            FROM jsonb_populate_record(NULL::destination_versions, version)
+        )
+        WHERE destination_id = own.destination_id AND digest = own.digest RETURNING * INTO own;
+    END IF;
     -- An older version that only fills in for absent hosts stays older, so that they take over again when they return.
     UPDATE destination_versions
     SET in_force_since = clock_timestamp(), was_edited = was_edited OR is_edit,

@@ -1,0 +1,25 @@
+-- Revisions are optional, and the value of a piece can be purged.
+
+-- A channel of mail or chat subscribes to requests for approval separately. The existing channels keep getting them.
+UPDATE webhooks SET types = array_append(types, 'approval.requested') WHERE kind = 'notify' AND types <> '{}';
+
+-- The console draws the last balance, so it needs the figures as well as the sentence.
+ALTER TABLE row_balances ADD COLUMN figures jsonb;
+COMMENT ON COLUMN row_balances.figures IS 'The counts and sums of the sentence, for each query. It has no key of a row.';
+
+-- The resend of a piece has that piece's value, so that it is masked and purged there too.
+UPDATE deliveries AS copy SET piece_value = piece.piece_value
+FROM export_jobs AS resend JOIN deliveries AS piece ON piece.original_job_id = resend.resends
+WHERE resend.id = copy.original_job_id AND piece.piece_value IS NOT NULL;
+
+-- A statement can show a run as one line, for which this function gets another argument.
+DROP FUNCTION statement_of;
+
+-- A partner.toml may leave out its revision.
+ALTER TABLE destinations
+    DROP CONSTRAINT ck_destinations_revision,
+    ADD CONSTRAINT ck_destinations_revision CHECK (revision >= 0);
+COMMENT ON COLUMN destinations.revision IS
+    'Revision of the manifest that is in force, or 0 if it has none. A lower revision does not replace a higher one.';
+COMMENT ON COLUMN destination_versions.revision IS
+    'The revision of partner.toml. If it has none, this is 0, and the digest begins with a digest of its contents.';
