@@ -212,9 +212,10 @@ DECLARE
     has_notes boolean := EXISTS (SELECT FROM source_notes WHERE destination_id = job.destination_id)
         OR EXISTS (SELECT FROM query_checks WHERE destination_id = job.destination_id AND fault IS NOT NULL);
     has_one_receiver boolean := rules ? 'rows' OR rules @> '{"keeping": {"approval": true}}';
+    unprotected text[] := ARRAY(SELECT version_digest FROM protection_gaps(job.destination_id) WHERE missing <> '{}');
     in_force destination_versions;
 BEGIN
-    IF NOT (has_notes OR has_one_receiver) THEN
+    IF NOT (has_notes OR has_one_receiver OR unprotected <> '{}') THEN
         RETURN NULL;
     END IF;
     SELECT * INTO in_force
@@ -224,6 +225,8 @@ BEGIN
         'queries', coalesce(rules #> '{rows,queries}', '{}'),
         'query_digest', in_force.query_digest,
         'has_source_notes', has_notes,
+        'unprotected_versions', unprotected,
+        'missing_protection', CASE WHEN unprotected = '{}' THEN '{}' ELSE missing_protection(job.destination_id) END,
         'misdirected_versions', ARRAY(
             SELECT digest
             FROM destination_versions

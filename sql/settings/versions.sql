@@ -47,6 +47,8 @@ CREATE FUNCTION may_take_effect(
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     in_force public.destination_versions;
+    -- This host's version, if it is on record.
+    known public.destination_versions;
     own CONSTANT text := public.revision_of(own_revision, own_digest);
     -- The revisions that this host's directory was last seen with.
     seen text[];
@@ -56,6 +58,18 @@ BEGIN
     WHERE destination_id = destination AND in_force_since IS NOT NULL;
     IF NOT FOUND OR in_force.digest = own_digest OR own_revision > nullif(in_force.revision, 0) THEN
         RETURN true;
+    END IF;
+    SELECT * INTO known FROM public.destination_versions WHERE destination_id = destination AND digest = own_digest;
+    -- Where an edit has added protection, only an edit brings back a version without it. Where hosts are replaced
+    -- instead, starting them with the earlier files is the way to go back.
+    IF occasion <> 'edit' AND in_force.was_edited AND known.chosen_at < in_force.chosen_at
+       AND NOT public.protection_of(known.description) @> public.protection_of(in_force.description)
+       AND NOT EXISTS (
+           SELECT FROM public.served_versions
+           WHERE destination_id = destination AND directory = own_directory AND digest = in_force.digest
+       )
+    THEN
+        RETURN false;
     END IF;
     -- Without two numbers, only the history tells which partner.toml is newer.
     IF 0 IN (own_revision, in_force.revision) AND own <> public.revision_of(in_force.revision, in_force.digest) THEN
@@ -101,6 +115,13 @@ BEGIN
        )
     THEN
         RETURN false;
+    END IF;
+    -- A new version that adds protection does not wait for the other hosts. A restore may have lost it.
+    IF known.chosen_at IS NULL AND own_revision NOT BETWEEN 1 AND in_force.revision - 1
+       AND public.protection_of(known.description) @> public.protection_of(in_force.description)
+       AND public.protection_of(known.description) <> public.protection_of(in_force.description)
+    THEN
+        RETURN true;
     END IF;
     RETURN NOT EXISTS (
         SELECT FROM public.served_versions AS other

@@ -39,7 +39,7 @@ impl Protection {
         whole.chain(members.map(|name| format!("encryption of {name}"))).collect()
     }
 
-    /// A key counts in any table, because the error may be that it is in the wrong one.
+    /// A key counts in any table, because the error may be that it is in the wrong one. So does a key with a similar name.
     fn add_keys(&mut self, table: &Table) {
         for (key, value) in table {
             let key = key.as_str();
@@ -51,10 +51,18 @@ impl Protection {
                 _ if !tables(value).is_empty() => tables(value).into_iter().for_each(|inner| self.add_keys(inner)),
                 "approval" => self.approval = value.as_bool() != Some(false),
                 _ => {
-                    self.signing |= key.starts_with("signing_key");
+                    let lower = key.to_lowercase();
+                    let suggests = |words: &[&str]| words.iter().any(|word| lower.contains(word));
+                    let is_on = value.as_bool() == Some(true);
+                    let is_set = (is_on || is_key_file) && !suggests(&["decrypt", "signed_by"]);
+                    let signs = key.starts_with("signing_key") || (is_set && lower.starts_with("sign"));
+                    self.approval |= is_on && suggests(&["approv", "aprov"]) && key != "independent_approver";
+                    self.signing |= signs;
                     self.encryption |= key == "recipients"
                         || key.starts_with("zip_password")
-                        || (key.starts_with("rec") && is_key_file);
+                        || key == "encrypt_to"
+                        || (is_set && !signs && suggests(&["crypt", "pgp", "gpg"]))
+                        || (is_key_file && (lower.starts_with("rec") || lower.starts_with("pub")));
                 }
             }
         }
@@ -191,6 +199,8 @@ mod tests {
             ("[[member]]\nname = 'a'\nfiles.recipients = 'a.asc'", "", "encryption of a"),
             ("", "signing_key = 'a'\n[destination.queries.rows]\napproval = yes", "signing approval"),
             ("", "[destination.rules]\nfiles = false\n[destination.rules]\napproval = true", "approval"),
+            ("files.encrypt_to = 'a.asc'", "rules.approvals = true\nsign = true", "encryption signing approval"),
+            ("answers.signed_by = 'a.asc'\noptions.approver = 'a'", "decryption_key_file = 'a.asc'", ""),
             ("", "[shared]\nzip_password_env = 'A'", "encryption"),
             ("", "rules.approval = false\n[shared]\nrules.approval = true", ""),
         ] {

@@ -38,6 +38,11 @@ pub(crate) async fn choose_host(
         tracing::debug!(%job, "the job is left to a host with the address that is in force");
         return Ok(HostChoice::Elsewhere(soon()));
     }
+    let is_unprotected = version.is_some_and(|own| facts.conditions.keyed.unprotected_versions.contains(&own.digest));
+    if is_unprotected && facts.conditions.too_late().is_none() {
+        tracing::debug!(%job, "the job is left to a host with the protection that is asked for");
+        return Ok(HostChoice::Elsewhere(soon()));
+    }
     // A kept file needs no query, and its scope was judged before it was built.
     if let Some(served) = served.filter(|_| facts.conditions.fixed_file().is_some()) {
         return Ok(HostChoice::Here(Some(Box::new(DestinationRules {
@@ -77,6 +82,7 @@ pub(crate) async fn choose_host(
     Ok(HostChoice::Elsewhere(if bound.are_served { soon() } else { WAIT_FOR_A_HOST }))
 }
 
+/// Unlike the database, this also compares the encryption of single members.
 /// A numbered revision is exempt, because putting an older one back is a released way to deliver with it.
 fn lacks_protection(ServedDestination { bundle, destination }: &ServedDestination, facts: &PolicyFacts) -> bool {
     // The database enforces approvals for every host.

@@ -107,7 +107,7 @@ pub struct DestinationStatus {
     pub tenant: Uuid,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub server: String,
-    /// `ready`, `query fails`, `disabled`, `retired`, `needs attention`, or `paused`, which means unreachable. If the partners directory and the
+    /// `ready`, `query fails`, `jobs wait` (for protection), `disabled`, `retired`, `needs attention`, or `paused`, which means unreachable. If the partners directory and the
     /// database differ: `not joined`, `refused`, `older version serves`, `older than the database's` or `no bundle here`.
     #[serde(rename = "stands")]
     pub how: String,

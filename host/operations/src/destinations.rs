@@ -38,7 +38,7 @@ pub struct DestinationSummary {
     pub destination: Uuid,
     pub partner: String,
     pub name: String,
-    /// `ready`, `refused` (a change of its settings), `query fails`, `disabled`, `retired`, `needs attention`, or `paused`, which means unreachable.
+    /// `ready`, `refused` (a change of its settings), `query fails`, `jobs wait` (for protection), `disabled`, `retired`, `needs attention`, or `paused`, which means unreachable.
     #[serde(rename = "stands")]
     pub status: String,
     pub why: Option<String>,
@@ -260,6 +260,11 @@ pub(crate) async fn checked_status(
     if store::rows::records::wait_of(pool, state.id).await?.is_some() {
         let why = "its jobs wait until it is known which rows the partner already has";
         return Ok((NEEDS_ATTENTION, Some(why.to_owned())));
+    }
+    let missing = store::versions::missing_protection(pool, state.id).await?.join(" and ");
+    if !missing.is_empty() {
+        let why = format!("its files need {missing}, which no running host provides (see `waybill doctor`)");
+        return Ok(("jobs wait", Some(why)));
     }
     Ok(store::query_checks::fault(pool, state.id).await?.map_or(own, |why| (QUERY_FAILS, Some(why))))
 }

@@ -13,7 +13,14 @@ pub(crate) struct RefusedChanges {
 
 impl RefusedChanges {
     pub async fn read(pool: &Pool) -> Result<Self, StoreError> {
-        Ok(Self::of(&hosts::list(pool).await?))
+        let mut changes = Self::of(&hosts::list(pool).await?);
+        for id in &changes.refused {
+            if changes.served.contains(id) && !waybill_store::versions::missing_protection(pool, *id).await?.is_empty()
+            {
+                changes.served.remove(id);
+            }
+        }
+        Ok(changes)
     }
 
     pub fn of(hosts: &[Host]) -> Self {

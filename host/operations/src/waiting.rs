@@ -127,6 +127,7 @@ fn in_short(reason: &WaitReason, conditions: &Conditions, destination: &str) -> 
         | WaitReason::DestinationUnknown
         | WaitReason::Approval { .. }
         | WaitReason::OtherBundle
+        | WaitReason::Unprotected { .. }
         | WaitReason::Pieces { .. }
         | WaitReason::NameTaken { .. }
         | WaitReason::WindowClosed { .. }

@@ -99,6 +99,12 @@ pub struct RowConditions {
     /// The digests of the versions that deliver to another receiver than the one in force.
     #[serde(default)]
     pub misdirected_versions: Vec<String>,
+    /// The digests of the versions with less protection than is in force, or than a running host asks for.
+    #[serde(default)]
+    pub unprotected_versions: Vec<String>,
+    /// What those versions lack, if no running host has another.
+    #[serde(default)]
+    pub missing_protection: Vec<String>,
     /// An earlier build, or a check of the queries, has left notes about the destination's sources.
     #[serde(default)]
     pub has_source_notes: bool,

@@ -82,6 +82,7 @@ impl Host {
         Box::pin(parts.heartbeat(
             HostRole::ALL.into_iter().filter(|role| has(*role)).collect(),
             registrar.as_deref().map(Registrar::refusals),
+            registrar.as_deref().map(Registrar::refused_protection),
             url.clone(),
         ))
         .await?;

@@ -290,6 +290,7 @@ impl Assembly<'_> {
         &mut self,
         roles: Vec<HostRole>,
         refusals: Option<watch::Receiver<waybill_store::hosts::Refusals>>,
+        refused_protection: Option<watch::Receiver<waybill_store::hosts::RefusedProtection>>,
         listens_at: Option<String>,
     ) -> anyhow::Result<()> {
         let (config, drains) = (self.config, roles.contains(&HostRole::Upkeep));
@@ -314,6 +315,7 @@ impl Assembly<'_> {
         };
         let heartbeat = Heartbeat {
             refusals: refusals.clone(),
+            refused_protection,
             pool: self.any_pool()?,
             pools: self.pools.clone(),
             name: self.name.clone(),

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use waybill_broker::Nats;
 use waybill_plugin::Registry;
 use waybill_rules::job::status::Role;
-use waybill_store::hosts::{self, HEARTBEAT, HostReport, HostRole, Refusals};
+use waybill_store::hosts::{self, HEARTBEAT, HostReport, HostRole, Refusals, RefusedProtection};
 use waybill_store::{Pool, SchemaError, StoreError};
 
 use crate::expiries::Expiries;
@@ -28,6 +28,7 @@ pub(crate) struct Heartbeat {
     pub registry: Registry,
     /// Why bundles are refused. A host that only serves the API loads no bundles.
     pub refusals: Option<watch::Receiver<Refusals>>,
+    pub refused_protection: Option<watch::Receiver<RefusedProtection>>,
     pub nats: Option<Nats>,
     pub data: PathBuf,
     /// The fields of the report that never change.
@@ -88,7 +89,10 @@ impl Heartbeat {
         }
         let theirs = waybill_store::clock(&self.pool).await?;
         let retired = waybill_store::retirements::retired(&self.pool).await?;
+        let refused_protection =
+            self.refused_protection.as_ref().map(|asked| asked.borrow().clone()).unwrap_or_default();
         let report = HostReport {
+            refused_protection,
             refused_bundles: refused.keys().cloned().collect(),
             refused_destinations: refused.clone(),
             clock_ahead_seconds: (waybill_telemetry::wall_clock() - theirs).as_seconds_f64(),

@@ -62,6 +62,9 @@ impl Host {
 /// Each reason for which a bundle or a part of one is refused, with the destinations that keep their earlier settings.
 pub type Refusals = BTreeMap<String, Vec<Uuid>>;
 
+/// For each destination, the encryption, signing and approval that its refused files ask for.
+pub type RefusedProtection = BTreeMap<Uuid, Vec<String>>;
+
 /// What only the host can know.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -85,6 +88,9 @@ pub struct HostReport {
     pub refused_bundles: Vec<String>,
     /// For each of those sentences, the destinations that keep their earlier settings.
     pub refused_destinations: Refusals,
+    /// For each destination, the protection that its refused files ask for. No host sends with less.
+    #[schemars(with = "BTreeMap<String, Vec<String>>")]
+    pub refused_protection: RefusedProtection,
     /// Where browsers reach its console; null if it has none.
     pub console_url: Option<String>,
     /// Its last reload was refused, so it runs with earlier settings.

@@ -75,7 +75,7 @@ pub(super) fn remedies(visit: &Visit<'_>, profile: &DestinationProfile) -> Marku
     };
     let resume = Form::new::<Resume>("Resume", known(profile)).means(means).reason();
     let resume = resume.with(html! { @if profile.summary.next.is_some() { (super::rows::anyway()) } });
-    html! { (check(visit, profile)) @if profile.summary.status != "query fails" { (resume.button(visit)) } }
+    html! { (check(visit, profile)) @if !["query fails", "jobs wait"].contains(&profile.summary.status.as_str()) { (resume.button(visit)) } }
 }
 
 pub(super) fn check(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {

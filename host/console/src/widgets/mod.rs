@@ -25,7 +25,7 @@ pub fn badge(state: &str) -> Markup {
     let (tone, word) = match state {
         "ready" | "running" | "agrees" => ("good", state),
         DISABLED | "paused" => ("warn", status_word(state)),
-        "needs attention" | "query fails" | "silent" | "contradicts" | "refused" => ("bad", state),
+        "needs attention" | "query fails" | "jobs wait" | "silent" | "contradicts" | "refused" => ("bad", state),
         _ => ("idle", state),
     };
     let other = || html! { span.badge.(tone) { (sentence(word).trim_end_matches('.')) } };

@@ -64,6 +64,7 @@ pub(super) fn ruled(waits: &JobWaits, destination: &str) -> Option<String> {
         | WaitReason::Pieces { .. }
         | WaitReason::QueryChanged { .. }
         | WaitReason::OtherBundle
+        | WaitReason::Unprotected { .. }
         | WaitReason::InOrder { .. }
         | WaitReason::SerialHeld
         | WaitReason::NameTaken { .. }

@@ -137,7 +137,7 @@ fn of_job(conditions: &Conditions, obstacles: &ClaimObstacles) -> impl Iterator<
         Some(Turn::Now | Turn::Never(_)) | None => None,
     };
     let records_rows = !conditions.keyed.queries.is_empty() && conditions.fixed_file().is_none();
-    let order = conditions.order.as_ref();
+    let (order, missing) = (conditions.order.as_ref(), &conditions.keyed.missing_protection);
     [
         conditions.keyed.waits.map(WaitReason::Rows),
         conditions
@@ -151,7 +151,8 @@ fn of_job(conditions: &Conditions, obstacles: &ClaimObstacles) -> impl Iterator<
             .and_then(|order| order.ahead.clone())
             .map(|ahead| WaitReason::InOrder { ended_by: behind(ahead.status), ahead }),
         order.filter(|order| order.serial_held).map(|_| WaitReason::SerialHeld),
-        (records_rows && obstacles.has_only_other_bundles).then_some(WaitReason::OtherBundle),
+        (!missing.is_empty()).then(|| WaitReason::Unprotected { missing: missing.clone() }),
+        (records_rows && obstacles.has_only_other_bundles && missing.is_empty()).then_some(WaitReason::OtherBundle),
     ]
     .into_iter()
     .flatten()

@@ -55,6 +55,10 @@ pub enum WaitReason {
     },
     /// Its rows are recorded, and no running host has the bundle that is in force.
     OtherBundle,
+    /// No running host provides the encryption, signing or approval that is asked for.
+    Unprotected {
+        missing: Vec<String>,
+    },
     InOrder {
         ahead: JobAhead,
         ended_by: EndedBy,
@@ -137,7 +141,8 @@ impl WaitReason {
     /// True if a person must be called. Whoever disabled a destination has decided that its jobs wait, and a host with another
     /// bundle or without its broker may still take the job.
     pub fn needs_a_person(&self) -> bool {
-        self.ended_by() == EndedBy::Person && ![Self::Disabled, Self::OtherBundle, Self::BrokerAway].contains(self)
+        self.ended_by() == EndedBy::Person
+            && !matches!(self, Self::Disabled | Self::OtherBundle | Self::Unprotected { .. } | Self::BrokerAway)
     }
 
     /// True if it follows from something that needs a person, such as an earlier file with an unknown outcome.
@@ -164,7 +169,7 @@ impl WaitReason {
             Self::QueryChanged { is_served } => {
                 ("query_changed", if *is_served { Waybill } else { Person }, After(SOON))
             }
-            Self::OtherBundle => ("other_bundle", Person, After(SOON)),
+            Self::OtherBundle | Self::Unprotected { .. } => ("other_bundle", Person, After(SOON)),
             Self::InOrder { ahead, ended_by } => ("in_order", *ended_by, After(ahead.delay())),
             Self::SerialHeld => ("serial_held", Person, After(NEXT_IN_LINE)),
             Self::Unreachable { left } => ("paused", Partner, if left.is_zero() { Now } else { AtItsEnd(*left) }),
@@ -202,6 +207,7 @@ impl WaitReason {
                 format!("It was scheduled with another query than the one that is in force now. {wait}.")
             }
             Self::OtherBundle => format!("No running host has the bundle of {name} that is in force. A host that would record its rows differently leaves the job alone."),
+            Self::Unprotected { missing } => format!("The files of {name} need {}, which no running host provides. `waybill doctor` shows which bundle is outdated or refused.", missing.join(" and ")),
             Self::InOrder { ahead: JobAhead { job, delivery_key, status }, .. } => {
                 format!("It waits for the job before it, {job} (key {delivery_key}), which is {status}.")
             }

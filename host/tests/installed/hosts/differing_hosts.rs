@@ -80,16 +80,22 @@ async fn neither_an_error_nor_an_outdated_copy_undoes_encryption_but_an_edit_doe
     acme.tells(&job, "until that is fixed in the bundle").await?;
     let shown = acme.run("waybill partner show acme").says(4, &["its jobs wait", "no encryption"]);
     assert!(shown.stdout.starts_with("A change of acme is refused"), "{}", shown.stdout);
+    let outdated = outdated_host(&acme).await?;
+    acme.tells(&job, "need encryption, which no running host provides").await?;
     acme.edit(MANIFEST, "{key}.csv", "{key}.csv.pgp");
     acme.ok("cp bank.asc partners/acme/");
     acme.becomes(&job, "Completed").await?;
+    outdated.stop();
     current.stop();
 
     // Each copy runs alone, and one has its destinations.toml edited.
     let numbered = acme.start("WAYBILL_PARTNERS=numbered exec waybill serve")?;
     numbered.logs(DIFFERS).await?;
+    let job = acme.create("b");
+    acme.tells(&job, "need encryption").await?;
+    acme.run("waybill partner show acme").says(0, &["jobs wait", "need encryption"]);
     numbered.stop();
-    let (outdated, job) = (outdated_host(&acme).await?, acme.create("b"));
+    let outdated = outdated_host(&acme).await?;
     acme.edit("old/acme/destinations.toml", "scope = []", "scope = ['new']");
     outdated.logs("the changed bundle is served").await?;
     assert_eq!(in_force(), r#"["encryption"]"#);
@@ -104,7 +110,21 @@ async fn neither_an_error_nor_an_outdated_copy_undoes_encryption_but_an_edit_doe
     let current = acme.serve(&["acme"]).await?;
     assert_eq!(in_force(), "[]");
     acme.ok(&format!("cp encrypted.toml {MANIFEST}"));
-    current.logs("partner.toml.options.recipients added").await
+    current.logs("partner.toml.options.recipients added").await?;
+
+    // The database does not know this version, as after a restore. It adds protection, so it does not wait for the other host.
+    acme.ok("rm -r old; cp -r partners old; cp -r partners unknown");
+    acme.edit("unknown/acme/destinations.toml", "scope = []", "scope = []\napproval = true");
+    let unknown = acme.start("WAYBILL_PARTNERS=unknown exec waybill serve")?;
+    unknown.logs(IN_FORCE).await?;
+    current.stop();
+    acme.edit("unknown/acme/destinations.toml", "scope = []", "scope = ['edited']");
+    unknown.logs("rules.scope changed").await?;
+    unknown.stop();
+    let outdated = outdated_host(&acme).await?;
+    outdated.logs(DIFFERS).await?;
+    assert_eq!(in_force(), r#"["encryption","approval"]"#);
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -209,7 +209,7 @@ fn serve(state: &mut State, run: &mut RunReport, Candidate { directory, contents
     let kept: Vec<_> = earlier.filter_map(|earlier| with_only(earlier, stays)).collect();
     let reported: HashSet<_> =
         old.iter().filter(|old| old.contents == contents).flat_map(|old| old.refusals.keys()).collect();
-    let (mut refusals, mut suspended) = (BTreeMap::new(), HashSet::new());
+    let (mut refusals, mut suspended, mut asked) = (BTreeMap::new(), HashSet::new(), BTreeMap::new());
     let files = LazyCell::new(|| UncheckedBundle::read(&directory));
     for refused in &bundle.refused {
         let earlier: Vec<_> =
@@ -222,6 +222,7 @@ fn serve(state: &mut State, run: &mut RunReport, Candidate { directory, contents
             affected.extend(refused.id.filter(|id| !accepted.contains(id) && state.lacks(*id)));
         }
         suspended.extend(waiting);
+        asked.extend(state.asked_by(&files, &affected));
         if !reported.contains(&why) {
             let change = BundleChange::Refused { bundle: bundle.directory.clone(), why: why.clone(), serving };
             change.log();
@@ -230,9 +231,10 @@ fn serve(state: &mut State, run: &mut RunReport, Candidate { directory, contents
         refusals.insert(why, affected);
     }
     let blocked = has_conflict(&bundle).then_some(loaded);
-    state
-        .known
-        .insert(directory.clone(), BundleState { refusals, contents, served: Some(bundle), kept, blocked, suspended });
+    state.known.insert(
+        directory.clone(),
+        BundleState { refusals, contents, served: Some(bundle), kept, blocked, suspended, asked },
+    );
 }
 
 fn has_conflict(bundle: &Bundle) -> bool {

@@ -38,7 +38,7 @@ use uuid::Uuid;
 use waybill_bundle::{BundleError, BundleFault, UncheckedBundle};
 use waybill_plugin::{Bundle, BundleDigests, PluginError, Plugins, Registry, Scanner};
 use waybill_rules::job::facts::Sha256;
-use waybill_store::hosts::Refusals;
+use waybill_store::hosts::{Refusals, RefusedProtection};
 use waybill_store::{self as store, Pool, StoreError};
 
 pub use self::changes::BundleChange;
@@ -61,6 +61,7 @@ pub struct Registrar {
     state: Mutex<State>,
     /// A copy of the refusals in `state`, which is locked for the whole of a run.
     refusals: watch::Sender<Refusals>,
+    refused_protection: watch::Sender<RefusedProtection>,
 }
 
 /// The results of a run so far.
@@ -94,6 +95,7 @@ impl Registrar {
             stop: CancellationToken::new(),
             state: Mutex::default(),
             refusals: watch::Sender::default(),
+            refused_protection: watch::Sender::default(),
         }
     }
 
@@ -135,6 +137,11 @@ impl Registrar {
     /// bundles change.
     pub fn refusals(&self) -> watch::Receiver<Refusals> {
         self.refusals.subscribe()
+    }
+
+    /// Watches the protection that the refused files ask for.
+    pub fn refused_protection(&self) -> watch::Receiver<RefusedProtection> {
+        self.refused_protection.subscribe()
     }
 
     /// Scans and applies all changes. It returns when nothing is left to compile.
@@ -324,6 +331,7 @@ impl Registrar {
     }
 
     fn publish_refusals(&self, state: &State) {
+        self.refused_protection.send_replace(state.known.values().flat_map(|known| known.asked.clone()).collect());
         self.refusals.send_replace(state.known.values().flat_map(|known| known.refusals.clone()).collect());
     }
 
@@ -378,10 +386,11 @@ fn refuse(
     if affected.is_empty() && blocked.is_none() {
         affected.extend(files.destinations().filter(|id| state.lacks(*id)));
     }
+    let asked = state.asked_by(&files, &affected);
     let refusals = Refusals::from([(why.clone(), affected)]);
     let logged = old.as_ref().is_some_and(|old| old.contents == contents && old.refusals.keys().eq(refusals.keys()));
     let (served, kept) = old.map(|old| (old.served, old.kept)).unwrap_or_default();
-    state.known.insert(directory, BundleState { refusals, contents, served, kept, blocked, suspended });
+    state.known.insert(directory, BundleState { refusals, contents, served, kept, blocked, suspended, asked });
     if !logged {
         run.report(BundleChange::Refused { bundle, why, serving });
     }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use tokio::task::JoinHandle;
 use uuid::Uuid;
-use waybill_bundle::{BundleError, BundleFault, DatabaseFacts, UncheckedBundle, check_conflicts};
+use waybill_bundle::{BundleError, BundleFault, DatabaseFacts, Protection, UncheckedBundle, check_conflicts};
 use waybill_plugin::{Bundle, BundleDigests, Destination, Scanner};
 use waybill_rules::job::facts::Sha256;
-use waybill_store::hosts::Refusals;
+use waybill_store::hosts::{Refusals, RefusedProtection};
 
 use super::joining::with_only;
 
@@ -50,6 +50,12 @@ impl State {
             && self.known.values().flat_map(BundleState::accepted).all(|bundle| bundle.destination(id).is_none())
     }
 
+    /// The protection that the refused files ask for, for those of the destinations that have any.
+    pub fn asked_by(&self, refused: &UncheckedBundle, destinations: &[Uuid]) -> RefusedProtection {
+        let asked = |id: &Uuid| (*id, refused.asks_beyond(*id, self.database.environment, &Protection::default()));
+        destinations.iter().map(asked).filter(|(_, kinds)| !kinds.is_empty()).collect()
+    }
+
     pub fn is_to_be_compiled(&self, directory: &Path, contents: Sha256) -> bool {
         self.uncompiled.get(directory) == Some(&contents)
             || self
@@ -72,6 +78,7 @@ pub(super) struct BundleState {
     pub blocked: Option<Arc<Bundle>>,
     /// The destinations whose last good version is not served, because a refused change asks for more protection.
     pub suspended: HashSet<Uuid>,
+    pub asked: RefusedProtection,
 }
 
 impl BundleState {
