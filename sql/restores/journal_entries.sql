@@ -170,7 +170,7 @@ BEGIN
             -- A query with a period would not find these rows again.
             -- Some of them are enough to keep the delivery from being green.
             'debts', ARRAY(
-                SELECT jsonb_build_array(key, digest)
+                SELECT jsonb_build_array(key, digest, why)
                 FROM row_debts
                 WHERE own.has_debts AND batch_id = own.id
                 LIMIT 16384

@@ -102,7 +102,11 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                SELECT FROM journal_lines
                WHERE attempt_id = line.attempt_id AND part = 'outcome' AND content ->> 'status' = 'Completed'
            ),
-           line.is_returned, line.lacks_rows, (first #>> '{turn,serial}')::bigint
+           line.is_returned, line.lacks_rows,
+           -- The number is with the first job of a delivery. The run of a piece has none.
+           coalesce(
+               jsonb_path_query_first(content, '$.relatives[*].turn.serial') #>> '{}', content #>> '{own,turn,serial}'
+           )::bigint
     FROM journal_lines AS line, coalesce(content #> '{relatives,0}', content -> 'own') AS first
     -- A statement that follows an acceptance is still about the time before it.
     WHERE part = 'publish'

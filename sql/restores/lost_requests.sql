@@ -20,6 +20,11 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                            'entry', entry,
                            'destination', destination.id,
                            'key', job.delivery_key,
+                           'is_piece', action = 'job.give_up' AND (
+                               SELECT bool_or(piece_of IS NOT NULL)
+                               FROM export_jobs
+                               WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
+                           ),
                            'write_off', CASE
                                WHEN action IN ('write_off_rows', 'resend_rows') THEN journal_write_off(entry.detail)
                            END,
@@ -121,7 +126,8 @@ RETURNS TABLE (line uuid, entry audit, destination uuid, key text, holds_back bo
 LANGUAGE sql STABLE AS $$
     WITH lost AS (
         SELECT line.attempt_id, job_id, is_returned, entry, action, (content ->> 'destination')::uuid AS destination,
-               content ->> 'key' AS key, job.status, content ->> 'run' IS NOT NULL AS is_scheduled
+               content ->> 'key' AS key, job.status, content ->> 'run' IS NOT NULL AS is_scheduled,
+               content -> 'is_piece' = 'true' AS is_piece
         FROM journal_lines AS line
         CROSS JOIN jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
         LEFT JOIN export_jobs AS job ON job.id = job_id
@@ -149,6 +155,9 @@ LANGUAGE sql STABLE AS $$
             THEN NOT EXISTS (SELECT FROM deliveries WHERE tenant_id = (entry).tenant_id AND delivery_key = key)
                 AND job_id NOT IN (SELECT job_id FROM lost WHERE action = 'job.cancel')
         WHEN action IN ('job.cancel', 'job.edit') THEN coalesce(status IN ('Queued', 'Running'), is_scheduled)
+        -- The rows of a piece that the restore has lost are owed anyway.
+        WHEN action = 'job.give_up' AND is_piece AND (entry).detail #>> '{stated,rows}' = 'owed'
+            THEN EXISTS (SELECT FROM deliveries WHERE tenant_id = (entry).tenant_id AND delivery_key = key)
         -- Its rows are written off again, and no job of it can still be sent.
         WHEN action IN ('row.skip', 'row.decide', 'job.give_up')
             AND NOT coalesce(status IN ('Queued', 'Running'), is_scheduled)

@@ -146,8 +146,11 @@ BEGIN
         )
         WHERE id = own.id
         RETURNING * INTO own;
-        PERFORM add_debts(own, array_agg((debt ->> 0)::uuid), array_agg((debt ->> 1)::bigint), 'due')
-        FROM jsonb_array_elements(written -> 'debts') AS debt;
+        PERFORM add_debts(own, array_agg((debt ->> 0)::uuid), array_agg((debt ->> 1)::bigint), why)
+        FROM jsonb_array_elements(written -> 'debts') AS debt,
+             -- A build fails if it has only bad rows, unless it knows them to be bad.
+             CAST(CASE debt ->> 2 WHEN 'bad' THEN 'bad' ELSE 'due' END AS text) AS why
+        GROUP BY why;
     END IF;
     INSERT INTO row_files
     SELECT upload_id, own.id, positions

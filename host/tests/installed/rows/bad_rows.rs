@@ -2,7 +2,7 @@
 
 use waybill_tests::repository;
 
-use super::{DESTINATIONS, MANIFEST, edited, next_file, sql, state, with_margin};
+use super::{DESTINATIONS, MANIFEST, dump_while_stopped, edited, next_file, sql, state, with_margin};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn row_03_bad_rows_are_named_and_then_held_while_the_others_leave() -> anyhow::Result<()> {
@@ -37,12 +37,12 @@ async fn row_03_bad_rows_are_named_and_then_held_while_the_others_leave() -> any
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_row_is_held_for_a_templates_own_fault_or_where_several_are_all_bad() -> anyhow::Result<()> {
     let acme = with_margin("once", "", "").await?;
-    let template = "{% for row in rows %}{{ row.amuont if row.amount == 10 else fail('odd') }}{% endfor %}END";
+    let template = "{% for row in rows %}{{ row.amuont if row.amount == 10 else fail('odd') if row.amount == 13 else '' }}{% endfor %}END";
     acme.edit(MANIFEST, "builtin = \"csv\"", "builtin = 'template'");
     acme.edit(MANIFEST, "[options]", &format!("[options]\nformat = 'text'\ntemplate = \"{template}\""));
     acme.edit(DESTINATIONS, "row_key =", "bad_rows = 'hold'\nrow_key =");
     sql(&acme, "UPDATE source.payments SET amount = 10");
-    let _host = acme.host().await?;
+    let host = acme.host().await?;
     acme.becomes(&acme.create("typo"), "Failed/BuildFailed").await?;
     sql(&acme, "UPDATE source.payments SET amount = 13");
     acme.delivered("two").await?;
@@ -50,6 +50,18 @@ async fn no_row_is_held_for_a_templates_own_fault_or_where_several_are_all_bad()
     acme.becomes(&acme.create("three-more"), "Failed/BuildFailed").await?;
     let owed = acme.ok("waybill row owed acme --json").json();
     assert_eq!(owed["rows"].as_array().unwrap().iter().filter(|row| row["why"] == "bad").count(), 5, "{owed}");
+
+    // A recovery remembers which rows a lost file has held, so they are not taken for new ones.
+    let host = dump_while_stopped(&acme, host).await?;
+    sql(&acme, "INSERT INTO source.payments VALUES (6, 13), (7, 13), (8, 13), (9, 11)");
+    acme.delivered("lost").await?;
+    host.stop();
+    acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql; waybill database restored --reason backup");
+    let _host = acme.serve(&["acme"]).await?;
+    acme.ok(acme.run("waybill database recover").stdout.rsplit("this plan: ").next().unwrap());
+    assert_eq!(state(&acme, "lost"), "rows_owed");
+    acme.ok("waybill row owed acme");
+    acme.delivered("nothing-new").await?;
     Ok(())
 }
 

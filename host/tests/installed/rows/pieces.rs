@@ -29,6 +29,13 @@ fn arrivals<const N: usize>(acme: &SftpPartner, orders: [u32; N]) -> [usize; N] 
     orders.map(|order| acme.server.appearances(&format!("/order-{order}.csv")).len())
 }
 
+fn number_pieces(acme: &SftpPartner) {
+    acme.edit(DESTINATIONS, "[destination.rules]", "[destination.rules]\nserial = { first = 701 }");
+    let numbered =
+        "builder = { builtin = 'fixed-width' }\noptions = { columns = 'id=13', trailer = 'IEA*{serial:9}=13' }";
+    acme.edit(MANIFEST, BY_ORDER, &format!("{BY_ORDER}\n{numbered}"));
+}
+
 fn only_problem(acme: &SftpPartner, run: &str) -> String {
     let shown = acme.ok(&format!("waybill job show {run} --json")).json();
     shown["pieces"]["problems"][0]["delivery_key"].as_str().unwrap().to_owned()
@@ -94,10 +101,7 @@ async fn a_restore_and_a_cancellation_in_the_middle_of_a_run_lose_no_order_and_r
     let acme = warehouse().await?;
     // The build is one start, so only one piece can leave.
     acme.edit(DESTINATIONS, "[destination.rules]", "[destination.rules]\nrate = { jobs = 2, seconds = 3600 }");
-    acme.edit(DESTINATIONS, "[destination.rules]", "[destination.rules]\nserial = { first = 1 }");
-    let numbered =
-        "builder = { builtin = 'fixed-width' }\noptions = { columns = 'id=13', trailer = 'IEA*{serial:9}=13' }";
-    acme.edit(MANIFEST, BY_ORDER, &format!("{BY_ORDER}\n{numbered}"));
+    number_pieces(&acme);
     let host = dump_while_stopped(&acme, acme.host().await?).await?;
     acme.create("mon");
     acme.tells("mon", "1 of 3 delivered").await?;
@@ -118,6 +122,40 @@ async fn a_restore_and_a_cancellation_in_the_middle_of_a_run_lose_no_order_and_r
     assert_eq!((arrivals(&acme, [1, 2, 3]), state(&acme, "mon").as_str()), ([1; 3], "dismissed"));
     let numbers = BTreeSet::from([1, 2, 3].map(|order| lines(&acme, &format!("order-{order}")).pop().unwrap()));
     assert_eq!(numbers.iter().filter(|line| line.starts_with("IEA*0")).count(), 3, "{numbers:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_retried_piece_keeps_its_number_and_a_lost_one_that_was_left_owed_disables_nothing() -> anyhow::Result<()> {
+    let acme = warehouse().await?;
+    number_pieces(&acme);
+    let host = dump_while_stopped(&acme, acme.host().await?).await?;
+    acme.server.once(When::Before, Action::Write, Fault::Cut);
+    acme.run(&format!("{RUN} mon")).says(4, &["2 of 3 delivered, 1 failed"]);
+    acme.ok("waybill job retry mon --reason again");
+    acme.becomes("mon", "Completed").await?;
+    for order in 1..=3 {
+        assert_eq!(lines(&acme, &format!("order-{order}")).pop().unwrap(), format!("IEA*00000070{order}"));
+    }
+
+    for (order, run, rows) in [(4, "tue", "written-off"), (5, "wed", "owed")] {
+        add(&acme, order);
+        acme.server.once(When::Before, Action::Write, Fault::Cut);
+        acme.run(&format!("{RUN} {run}")).says(4, &["0 of 1 delivered, 1 failed"]);
+        acme.ok(&format!("waybill job give-up {run}-p1 --rows {rows} --reason {run}"));
+    }
+    let copied =
+        "SELECT 'copied', max(audit_copied_to) >= max(audit.id) FROM journals, audit WHERE action = 'job.give_up'";
+    acme.until(&format!("psql $DB -Atc \"{copied}\""), "copied|t").await?;
+    host.stop();
+
+    acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql; waybill database restored --reason backup");
+    let _host = acme.serve(&["acme"]).await?;
+    let plan = acme.run("waybill database recover").says(4, &[" 701", " 702", " 703"]);
+    assert!(!plan.said.contains("wed-p1") && !plan.said.contains("disabled"), "{}", plan.said);
+    acme.ok(plan.stdout.rsplit("this plan: ").next().unwrap());
+    acme.run(&format!("{RUN} thu"));
+    assert_eq!(arrivals(&acme, [1, 2, 3, 4, 5]), [1, 1, 1, 0, 1]);
     Ok(())
 }
 

@@ -37,7 +37,7 @@ pub(super) struct Example {
     optional: Option<Optional>,
     /// The default name of the partner's answers, and the other lines of `[answers]`.
     answers: Option<(&'static str, &'static str)>,
-    /// A manifest that has the setting `replace`, and ends with a reader of returns whose first key is its `name`.
+    /// A manifest that may have the setting `replace`, and ends with a reader of returns whose first key is its `name`.
     returns: Option<&'static str>,
     /// Made-up rows, as CSV.
     pub test_rows: &'static str,
