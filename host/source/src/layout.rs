@@ -14,6 +14,8 @@ pub struct Layout {
     pub columns: Vec<LayoutColumn>,
     /// The primary key of the table that the columns come from. It is empty if they come from a view or from several tables.
     pub table_key: Vec<String>,
+    /// The columns of that table whose default is the current time.
+    pub set_to_now: Vec<String>,
 }
 
 #[derive(Debug, Clone)]

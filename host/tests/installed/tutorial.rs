@@ -80,7 +80,7 @@ async fn the_walkthrough_takes_seven_commands_and_delivers_a_late_order_encrypte
     user.run(&format!("{export}; script -qec '{}' /dev/null <answers", add.commands))
         .says(0, &questions)
         .says(0, &shown)
-        .says(0, &["the first file has all existing rows"]);
+        .says(0, &["the first file has all existing rows", "waybill serve --embedded"]);
     let host = user.start(&format!("{export}; exec {}", serve.commands.trim_end_matches('&')))?;
     host.logs("the bundle is served").await?;
 
@@ -101,7 +101,7 @@ async fn the_walkthrough_takes_seven_commands_and_delivers_a_late_order_encrypte
     // A schedule runs at most once in a second.
     user.ok(&format!("{export}; until waybill partner run acme --wait; do [ $? = 5 ]; done"));
     assert_eq!(collect(), "id 3 4 5");
-    user.run(&format!("{export}; waybill partner balance acme")).omits(&["Not checked"]);
+    user.run(&format!("{export}; waybill partner balance acme")).says(4, &["1 owed"]).omits(&["Not checked"]);
     user.run(&format!("{export}; waybill row owed acme")).says(0, &["1 row"]);
     host.stop();
     Ok(())

@@ -7,12 +7,16 @@ use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
+use waybill_rules::job::model::Job;
+use waybill_rules::job::names::fold_name;
+use waybill_rules::job::status::Status;
 use waybill_rules::name_values::{self, filled_name};
 use waybill_rules::policy::DestinationRules;
 use waybill_rules::rows::RowRules;
-use waybill_rules::schedule::{PERIOD, Schedule};
+use waybill_rules::schedule::PERIOD;
 use waybill_store::schedules::{self, EarlyRun, PeriodJob, ScheduleState};
 use waybill_store::{self as store, Pool, Timestamp};
 
@@ -134,8 +138,7 @@ async fn scheduled(
     let rules = DestinationRules::from_stored(&terms.rules)?;
     let is_reused = terms.contract.get("names_reused") == Some(&true.into());
     if let Some(setting) = terms.name_setting.as_ref().filter(|_| !is_reused) {
-        let before = state.last.map(|last| [schedule.latest_through(last - Duration::SECOND).unwrap_or(last), last]);
-        require_own_name(setting, &rules, schedule, [start, end], [before, next.map(|next| [end, next])])?;
+        Box::pin(require_own_name(pool, state, setting, &rules, [start, end], next)).await?;
     }
     // A job also needs the parameters of its name, which say nothing about its rows.
     let mut used = terms.required_parameters.clone().unwrap_or_else(|| terms.parameters.clone());
@@ -212,29 +215,46 @@ fn contents(uses: [bool; 2], start: OffsetDateTime, next: Option<OffsetDateTime>
 }
 
 /// Where names differ only by their date, an extra file must not take the name of the run before or after it.
-/// Each run is given as the bounds of its period.
-fn require_own_name(
+async fn require_own_name(
+    pool: &Pool,
+    state: &ScheduleState,
     setting: &str,
     rules: &DestinationRules,
-    schedule: &Schedule,
-    period: [OffsetDateTime; 2],
-    neighbours: [Option<[OffsetDateTime; 2]>; 2],
+    [start, end]: [OffsetDateTime; 2],
+    next: Option<OffsetDateTime>,
 ) -> Result<(), OperationError> {
     if setting.contains("{key}") || waybill_rules::counting::is_numbered(setting) {
         return Ok(());
     }
-    let zone = rules.time_zone.clone().unwrap_or_default();
+    let (schedule, zone) = (&state.schedule, rules.time_zone.clone().unwrap_or_default());
     let name_of = |[start, end]: [OffsetDateTime; 2]| {
         let scope = schedule.scope_of_period(&schedule.scope, [start, end]);
         filled_name(setting, &name_values::of_job(end, &zone, &scope, schedule.calendar.as_ref()))
     };
-    let name = name_of(period);
-    let Some([_, other]) = neighbours.into_iter().flatten().find(|run| name_of(*run) == name) else { return Ok(()) };
+    let name = name_of([start, end]);
+    let period_until = |last: OffsetDateTime| [schedule.latest_through(last - Duration::SECOND).unwrap_or(last), last];
+    let other = match (state.last, next) {
+        (Some(last), _) if name_of(period_until(last)) == name && !had_other_name(pool, state, &name).await? => last,
+        (_, Some(next)) if name_of([end, next]) == name => next,
+        _ => return Ok(()),
+    };
     let text = format!(
         "A file that is sent now would be called {name}, and that name belongs to the run at {}. Each name is used only once. If that run's file was not delivered, replace its job.",
         at(other)
     );
     Err(OperationError::conflict("NameTaken", Message::new(text)))
+}
+
+/// True if the last run was delivered before the name's setting was changed, and no recent file has this name.
+async fn had_other_name(pool: &Pool, state: &ScheduleState, name: &str) -> Result<bool, OperationError> {
+    let search = store::JobSearch { destinations: vec![state.destination], ..store::JobSearch::default() };
+    let jobs = store::list_jobs(pool, state.tenant, &search, None, store::LARGEST_PAGE).await?.jobs;
+    let [_, end] = PERIOD;
+    let end_of = |job: &Job| OffsetDateTime::parse(job.scope.get(end)?.as_str()?, &Rfc3339).ok();
+    let is_delivered = jobs.iter().any(|job| job.status == Status::Completed && end_of(job) == state.last);
+    let mut files = jobs.iter().filter_map(|job| job.expected.as_ref());
+    // A name with a placeholder that only a build can fill cannot be compared.
+    Ok(is_delivered && !name.contains('{') && !files.any(|file| fold_name(&file.name).starts_with(&fold_name(name))))
 }
 
 fn moved() -> OperationError {

@@ -9,19 +9,18 @@ use crate::layout::{ColumnKind, Layout, LayoutColumn, only_table};
 
 /// The position of `Column_name` in the result of `SHOW KEYS`.
 const COLUMN_NAME: usize = 4;
+const SET_TO_NOW: &str = "(`Default` LIKE 'CURRENT_TIMESTAMP%' OR `Default` LIKE 'current_timestamp%') \
+    AND `Default` NOT LIKE '% %' AND Extra NOT LIKE '%on update%'";
 
 pub(super) async fn read(connection: &mut Connection, sql: &str) -> Result<Layout, WireError> {
     let statement = connection.prepare(sql).await?;
     let table = only_table(statement.columns.iter().filter_map(|column| column.table.as_ref()));
-    let mut table_key = Vec::new();
+    let (mut table_key, mut set_to_now) = (Vec::new(), Vec::new());
     if let Some((database, table)) = table {
         let (database, table) = (Dialect::Mysql.quote(database), Dialect::Mysql.quote(table));
-        match connection.query(&format!("SHOW KEYS FROM {database}.{table} WHERE Key_name = 'PRIMARY'")).await {
-            Ok((rows, _)) => table_key.extend(rows.into_iter().filter_map(|row| row.into_iter().nth(COLUMN_NAME))),
-            // The name may be that of a subquery.
-            Err(WireError::Server { .. }) => {}
-            Err(error) => return Err(error),
-        }
+        let keys = format!("SHOW KEYS FROM {database}.{table} WHERE Key_name = 'PRIMARY'");
+        table_key = names(connection, &keys, COLUMN_NAME).await?;
+        set_to_now = names(connection, &format!("SHOW COLUMNS FROM {database}.{table} WHERE {SET_TO_NOW}"), 0).await?;
     }
     let column = |column: &ColumnDefinition| LayoutColumn {
         name: column.name.clone(),
@@ -32,5 +31,15 @@ pub(super) async fn read(connection: &mut Connection, sql: &str) -> Result<Layou
             Ok(_) | Err(_) => ColumnKind::Other,
         },
     };
-    Ok(Layout { columns: statement.columns.iter().map(column).collect(), table_key })
+    Ok(Layout { columns: statement.columns.iter().map(column).collect(), table_key, set_to_now })
+}
+
+/// Returns one column of what a statement shows about a table.
+async fn names(connection: &mut Connection, show: &str, position: usize) -> Result<Vec<String>, WireError> {
+    match connection.query(show).await {
+        Ok((rows, _)) => Ok(rows.into_iter().filter_map(|row| row.into_iter().nth(position)).collect()),
+        // The table's name may be that of a subquery.
+        Err(WireError::Server { .. }) => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
 }

@@ -13,6 +13,12 @@ const COLUMNS: &str = "SELECT attnum, attname::text, coalesce(attnum = ANY (conk
     LEFT JOIN pg_constraint ON conrelid = attrelid AND contype = 'p' AND (relkind = 'p' OR NOT relhassubclass) \
     WHERE attrelid = $1 ORDER BY array_position(conkey, attnum)";
 
+/// Matches a default that is the current time in any zone, but no calculation such as `now() - interval '1 year'`.
+const SET_TO_NOW: &str =
+    "SELECT attname::text FROM pg_attrdef JOIN pg_attribute ON (attrelid, attnum) = (adrelid, adnum)
+    WHERE adrelid = $1 AND pg_get_expr(adbin, adrelid) ~* ('^(timezone[(][^,]+, |[(])?'
+        '(now|(current_|local|clock_|statement_|transaction_)timestamp)([(][0-9]?[)])?( AT TIME ZONE [^ ]+)?[)]?$')";
+
 pub(super) async fn read(client: &Client, bound: &BoundQuery) -> Result<Layout, Error> {
     let statement = client.prepare_typed(&bound.sql, &vec![Type::TEXT; bound.values.len()]).await?;
     let table = only_table(statement.columns().iter().filter_map(Column::table_oid));
@@ -31,8 +37,10 @@ pub(super) async fn read(client: &Client, bound: &BoundQuery) -> Result<Layout, 
         },
     };
     let columns = statement.columns().iter().map(column).collect();
+    let set_to_now = client.query_typed(SET_TO_NOW, &[(&table, Type::OID)]).await?;
     Ok(Layout {
         columns,
+        set_to_now: set_to_now.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?,
         table_key: stored.into_iter().filter_map(|(_, name, is_key)| is_key.then_some(name)).collect(),
     })
 }

@@ -176,6 +176,9 @@ async fn a_hundred_failures_from_one_cause_make_one_message_and_their_end_anothe
     api_host
         .run("sed /ca_file/d waybill.toml >other.toml; waybill notify test ops --config other.toml")
         .says(4, &["certificate"]);
+    api_host
+        .run("sed 's/^ca_file.*/unencrypted = true/' waybill.toml >other.toml; waybill notify test ops --config other.toml")
+        .says(1, &["without a user, and remove secret_file"]);
     Ok(())
 }
 

@@ -130,18 +130,22 @@ async fn a_watermark_is_proposed_only_where_it_loses_no_row() -> anyhow::Result<
     let database = Database::fresh().await?;
     let installation = Installation::on(&database)?;
     installation.ok(r#"psql $DB -c 'CREATE TABLE orders (id int PRIMARY KEY, paid_at timestamptz, created_at timestamptz);
+        CREATE TABLE sales (id int PRIMARY KEY, updated_at timestamptz DEFAULT now(), due timestamptz DEFAULT now() - make_interval(1),
+                            placed_at timestamptz DEFAULT now(), utc timestamp DEFAULT (CURRENT_TIMESTAMP(3) AT TIME ZONE $$UTC$$));
         CREATE TABLE "Odd: one" ("a""b" int, "order" int, tags text[], "createdAt" timestamp, PRIMARY KEY ("order", "a""b"))'"#);
     let add = "waybill partner add acme --to . --from-env DB --all-rows --format csv --schedule 02:00 --time-zone UTC";
     let period =
         "SELECT id FROM orders WHERE paid_at >= :period_start::timestamptz AND paid_at < :period_end::timestamptz";
-    let cases: [(&str, &[&str]); 6] = [
+    let cases: [(&str, &[&str]); 8] = [
+        ("--table sales", &["WHERE \"placed_at\" >="]),
+        ("--send once --sql 'SELECT id, utc FROM sales'", &["WHERE \"utc\" >="]),
         ("--table 'public.Odd: one'", &["by order, a\"b", "\"tags\"::text", "AT TIME ZONE 'UTC'"]),
         ("--table orders --send changes", &[READS_ALL]),
         (
             "--send once --sql 'SELECT id AS n, created_at AS t FROM orders;'",
             &["once, by n", "WHERE \"created_at\" >="],
         ),
-        ("--send once --sql 'SELECT id, paid_at AS created_at FROM orders'", &[READS_ALL]),
+        ("--send once --sql 'SELECT id, paid_at AS created_at FROM orders'", &[READS_ALL, "a time of creation"]),
         (&format!("--row-key id --sql '{period}'"), &["Warning", "paid_at >= (:delivered_until", period]),
         (&format!("--row-key id --sql '{period} GROUP BY id'"), &["Warning", "leave the period out"]),
     ];

@@ -64,6 +64,16 @@ async fn prb_01_a_refused_file_closes_when_its_released_rows_have_arrived() -> a
     acme.ok("waybill job retry a --reason mended");
     assert_eq!(state(&acme, "a"), "rows_to_follow");
     assert_eq!((next_file(&acme, "b").await?, state(&acme, "a").as_str()), (vec![1, 2], "rows_settled"));
+
+    // Without a watermark, a later file does not prove that it has the rows of a build that broke off.
+    add(&acme, 3);
+    sql(&acme, "ALTER TABLE source.payments RENAME amount TO sum");
+    acme.becomes(&acme.create("c"), "Failed/BuildFailed").await?;
+    sql(&acme, "ALTER TABLE source.payments RENAME sum TO amount");
+    assert_eq!((next_file(&acme, "d").await?, state(&acme, "c").as_str()), (vec![3], "failed"));
+    acme.run("waybill job explain c").says(0, &["later delivery d", "job give-up c"]).omits(&["Fix the cause"]);
+    acme.ok("waybill job give-up c --rows owed --reason followed");
+    assert_eq!(state(&acme, "c"), "dismissed");
     Ok(())
 }
 

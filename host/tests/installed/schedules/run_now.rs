@@ -42,7 +42,10 @@ async fn a_preview_changes_nothing_and_an_early_run_takes_its_place_among_the_pe
     assert_one_chain(acme, &[]).await?;
 
     // This partner's names differ only by the year, and its query has no period.
-    acme.run("waybill destination run daily").says(0, &["also those that an earlier file had"]);
+    acme.run("waybill destination run daily --wait").says(0, &["also those that an earlier file had"]);
+    acme.run("waybill destination run daily").says(4, &["NameTaken"]);
+    acme.edit("partners/daily/partner.toml", "d{date:%Y}.csv", "e{date:%Y}.csv");
+    acme.until("waybill destination run daily", "Created").await?;
     acme.run("waybill destination run daily").says(4, &["NameTaken"]);
     Ok(())
 }

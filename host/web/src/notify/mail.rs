@@ -154,11 +154,14 @@ fn may_concern_one_recipient(error: &smtp::Error) -> bool {
     error.status().is_some_and(|code| !matches!(u16::from(code), 421 | 432 | 530 | 534 | 535 | 538))
 }
 
+/// The whole remedy, which ends each error that a relay without TLS can lead to.
+const WITHOUT_TLS: &str = "; for a relay without TLS, set unencrypted = true, write smtp_url as smtp://host:port without a user, and remove secret_file or secret_env";
+
 fn failed(error: &smtp::Error) -> Emission {
     let why = error.to_string().replace("internal client error: ", "");
     let code = if error.status().is_some() { "mail_refused" } else { "mail_server_unreachable" };
     let hint = if why.contains("STARTTLS") {
-        "; for a server without TLS, set unencrypted = true"
+        WITHOUT_TLS
     } else if why.contains("authentication mechanism") || why.contains("5.7.139") || why.contains("5.7.30") {
         "; the server takes no password, and Waybill has no OAuth for mail, so use a relay that admits this machine"
     } else {
@@ -197,10 +200,10 @@ fn server(settings: &Notify) -> Result<Url, String> {
         return Err("smtp_url has a password in it; move the password to secret_file or secret_env".to_owned());
     }
     if !has_login && (settings.secret_file.is_some() || settings.secret_env.is_some()) {
-        return Err("there is a password, but smtp_url has no user; write it as smtp://user@host".to_owned());
+        return Err("there is a password, but smtp_url has no user; write it as smtp://user@host, or remove secret_file or secret_env if the server needs no login".to_owned());
     }
     if settings.unencrypted && (has_login || url.scheme() != "smtp") {
-        return Err("`unencrypted` is only for an smtp:// server without a login".to_owned());
+        return Err(format!("`unencrypted` is only for an smtp:// server without a login{WITHOUT_TLS}"));
     }
     Ok(url)
 }

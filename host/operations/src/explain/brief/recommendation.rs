@@ -239,6 +239,10 @@ fn failed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     {
         return Some(advice);
     }
+    if rows::delivery_after_broken_build(record).is_some() {
+        let advice = "A later file was delivered, so a retry may send an empty one. If the query still returns the rows that were due for this job, give it up with its rows owed. Otherwise make it return them, and retry.";
+        return Some((advice.to_owned(), Some(Action::GiveUp { job: job.into(), has_rows: true })));
+    }
     let has_begun = record.conditions.set.as_ref().is_some_and(|set| set.has_begun);
     Some(replace(record, steps).unwrap_or_else(|| match (has_begun, record.withholds_rows()) {
         (true, true) => (file_set::REST_CAN_FOLLOW.to_owned(), super::way_out(record)),

@@ -86,6 +86,12 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
             "None of its rows is owed any more: each has arrived in another file, or was written off.".to_owned(),
         );
     }
+    if let Some(later) = delivery_after_broken_build(record) {
+        return Some(format!(
+            "The later delivery {} has brought what was due by then. This build broke off, so Waybill cannot tell whether it would have found other rows.",
+            bounded(&later.delivery_key, KEY)
+        ));
+    }
     let (has_rows, in_set) = (with_own_rows(rows).next().is_some(), record.conditions.set.as_ref());
     let is_empty = rows.queries.iter().any(|one| one.is_complete) && !has_rows;
     let is_decided =
@@ -126,6 +132,18 @@ fn later_delivery(record: &Record) -> Option<&LaterDelivery> {
         && is_undelivered(record)
         && with_own_rows(rows).all(|one| one.followed_by.is_some());
     with_own_rows(rows).next()?.followed_by.as_ref().filter(|_| is_made_up_for)
+}
+
+/// The delivery that followed a build which broke off. Without a watermark it proves nothing, because the query may select
+/// by today's date.
+pub(super) fn delivery_after_broken_build(record: &Record) -> Option<&LaterDelivery> {
+    let rows =
+        record.rows.as_ref().filter(|rows| rows.owed.state == Some(FileState::Failed) && !rows.depends_on_period)?;
+    let is_followed = is_undelivered(record)
+        && !record.holds_up()
+        && !rows.owed.is_known
+        && rows.queries.iter().all(|one| one.send != SendRule::All && one.followed_by.is_some());
+    rows.queries.first()?.followed_by.as_ref().filter(|_| is_followed)
 }
 
 /// A new job cannot repeat the rows of this one, and a replacement may have other rows.

@@ -144,7 +144,7 @@ impl Add {
                 output.notice(&format!("Warning: {warning}"));
             }
         }
-        output.answer(&document, || added(&draft, &bundle, embedded, findings.is_some()))?;
+        output.answer(&document, || added(&draft, &bundle, config, embedded, findings.is_some()))?;
         Ok(Ended::Done)
     }
 }
@@ -180,13 +180,15 @@ fn naming(environment: Environment, embedded: &str) -> String {
     format!("waybill migrate{embedded} --environment {environment}    # once, and only on the {environment} database")
 }
 
-fn added(draft: &Draft, bundle: &Path, embedded: bool, is_checked: bool) -> String {
+fn added(draft: &Draft, bundle: &Path, config: &Config, embedded: bool, is_checked: bool) -> String {
     let (name, tenant) = (&draft.name, &draft.tenant);
     let embedded =
         if embedded || draft.query.as_ref().is_some_and(|query| query.is_embedded) { " --embedded" } else { "" };
     let of_tenant = if tenant.is_only { String::new() } else { format!(" --tenant {}", tenant.typed()) };
-    let mut next = Vec::from_iter(draft.environment.map(|environment| naming(environment, embedded)));
-    next.push(format!("waybill serve{embedded}    # a host that is running picks it up within seconds"));
+    // The other commands find the private database by themselves, or work over the API.
+    let of_host = if config.database_url().is_ok() { embedded } else { " --embedded" };
+    let mut next = Vec::from_iter(draft.environment.map(|environment| naming(environment, of_host)));
+    next.push(format!("waybill serve{of_host}    # a host that is running picks it up within seconds"));
     if !is_checked {
         let when = if draft.new_key.is_some() {
             "once they have installed the key"

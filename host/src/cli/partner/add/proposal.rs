@@ -8,9 +8,12 @@ use waybill_rules::schedule::PERIOD;
 use waybill_source::{ColumnKind, Dialect, Layout, LayoutColumn};
 
 /// The usual names of a row's time of creation, without underscores. A date of the business, such as `ordered_at`, can lie
-/// long before that.
+/// long before that, so it counts only if its default is the current time.
 const CREATION_TIMES: [&str; 8] =
     ["createdat", "created", "createdon", "createtime", "createdtime", "creationtime", "datecreated", "insertedat"];
+
+/// Parts of a name which suggest that a time is set again later.
+const UPDATE_WORDS: [&str; 8] = ["upd", "modif", "change", "edited", "last", "sync", "refresh", "touch"];
 
 /// A query that reads every row of one table.
 pub(super) struct WholeTable {
@@ -63,15 +66,19 @@ impl WholeTable {
 
     /// Returns `None` if no column says when a row was created. A row whose time is null or zero is read in every run.
     pub fn with_watermark(&self, layout: &Layout, dialect: Dialect) -> Option<String> {
-        let (time, zone) = layout.columns.iter().find_map(|column| {
+        let times = layout.columns.iter().filter_map(|column| {
             let name = column.stored_name.as_ref()?;
             let zone = match column.kind {
                 ColumnKind::TimeWithoutZone if dialect == Dialect::Postgres => " AT TIME ZONE 'UTC'",
                 ColumnKind::TimeWithZone | ColumnKind::TimeWithoutZone => "",
                 ColumnKind::NeedsCast | ColumnKind::Other => return None,
             };
-            CREATION_TIMES.contains(&name.to_lowercase().replace('_', "").as_str()).then(|| (dialect.quote(name), zone))
-        })?;
+            let plain = name.to_lowercase().replace('_', "");
+            let has_usual_name = CREATION_TIMES.contains(&plain.as_str());
+            let is_set_once = layout.set_to_now.contains(name) && !UPDATE_WORDS.iter().any(|word| plain.contains(word));
+            (has_usual_name || is_set_once).then(|| (has_usual_name, dialect.quote(name), zone))
+        });
+        let (_, time, zone) = times.min_by_key(|(has_usual_name, ..)| !has_usual_name)?;
         let (Self { select, order }, start) = (self, lookback(dialect));
         Some(format!("{select}\nWHERE {time} >= {start}{zone}\n   OR {time} IS NULL OR {time} < '1971-01-01'{order}"))
     }

@@ -107,7 +107,7 @@ impl Query {
         let reading = if self.has_proposed_watermark {
             "\nEach run looks back two days for rows that were committed late. A daily check reports older ones, for ten years."
         } else if self.begins_with_history() && !self.reads_delivered_until() {
-            "\nEach run reads all rows of this query, and leaves out those that were already sent."
+            "\nEach run reads all rows of this query, and leaves out those that were already sent. Reading only recent rows is proposed for the new rows of a whole table with a primary key and a time of creation: a column such as created_at, or one whose default is the current time."
         } else {
             ""
         };
