@@ -23,3 +23,13 @@ COMMENT ON COLUMN destinations.revision IS
     'Revision of the manifest that is in force, or 0 if it has none. A lower revision does not replace a higher one.';
 COMMENT ON COLUMN destination_versions.revision IS
     'The revision of partner.toml. If it has none, this is 0, and the digest begins with a digest of its contents.';
+
+-- Giving up an incomplete set hid the rows that were refused in its delivered files. A problem that needs nobody closes by itself.
+INSERT INTO problems (tenant_id, destination_id, delivery_key)
+SELECT DISTINCT whole.tenant_id, whole.destination_id, whole.delivery_key
+FROM job_answers AS answered
+JOIN export_jobs AS member ON member.id = answered.job_id
+JOIN export_jobs AS whole ON whole.id = member.member_of
+WHERE answered.result = 'partly_accepted' AND whole.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped')
+  AND whole.purged_at IS NULL
+ON CONFLICT DO NOTHING;

@@ -1643,6 +1643,8 @@ DECLARE
         WHERE job_id IS NULL AND was_lost_since(recorded_at - interval '1 microsecond')
     );
 BEGIN
+    -- A longer period that commits meanwhile could not take back what this round adds.
+    PERFORM FROM destinations WHERE id = destination FOR SHARE;
     INSERT INTO answer_readers AS known (destination_id, key, silent_for)
     SELECT destination, keys[1], tstzmultirange(tstzrange(since, round_began - period))
     FROM readers_in_force(destination), greatest(began_at - period, last_loss) AS since
@@ -2438,6 +2440,75 @@ COMMENT ON FUNCTION same_refusal IS
     'The destinations that wait for the same refused login as this one, which is among them.';
 REVOKE ALL ON FUNCTION same_refusal FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION same_refusal TO waybill_api;
+
+CREATE OR REPLACE FUNCTION protection_of(description jsonb) RETURNS text[] LANGUAGE sql IMMUTABLE
+    RETURN array_remove(ARRAY[
+        CASE WHEN description
+            ?| '{partner.toml.options.recipients,settings.recipients,zip_password_file,zip_password_env}'
+            THEN 'encryption' END,
+        CASE WHEN description ?| '{signing_key_file,signing_key_env}' THEN 'signing' END,
+        CASE WHEN description ->> 'rules.approval' = 'true' THEN 'approval' END
+    ], NULL);
+COMMENT ON FUNCTION protection_of IS 'Which of encryption, signing and approval a version has, by its description.';
+
+CREATE OR REPLACE FUNCTION protection_gaps(destination uuid) RETURNS TABLE (version_digest text, missing text[])
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN QUERY
+    WITH in_force AS (
+        SELECT description, chosen_at, own.revision, own.rules
+        FROM public.destination_versions JOIN public.destinations AS own ON own.id = destination_id
+        WHERE destination_id = destination AND in_force_since IS NOT NULL
+    ), at_workers AS (
+        SELECT digest, revision, chosen_at, public.protection_of(description) AS protection,
+               public.is_still_served(served) AS is_running
+        FROM public.served_versions AS served
+        JOIN public.destination_versions USING (destination_id, digest)
+        LEFT JOIN public.hosts ON hosts.id = served.host_id
+        WHERE destination_id = destination AND stopped_at IS NULL AND coalesce('worker' = ANY (roles), true)
+    ), asked (kind) AS (
+        SELECT unnest(array_remove(public.protection_of(description), 'approval')) FROM in_force
+        UNION
+        -- No host can have a file approved on its own, so a replaced version that asked for it would stop them all.
+        SELECT kind FROM in_force, at_workers AS other, unnest(protection) AS kind
+        WHERE is_running
+          AND (kind <> 'approval'
+               OR (other.chosen_at IS NULL AND other.revision NOT BETWEEN 1 AND in_force.revision - 1))
+        UNION
+        SELECT jsonb_array_elements_text(report -> 'refused_protection' -> destination::text)
+        FROM public.hosts
+        WHERE stopped_at IS NULL AND seen_at > statement_timestamp() - interval '30 seconds' AND 'worker' = ANY (roles)
+    )
+    SELECT own.digest, ARRAY(
+        SELECT kind FROM asked
+        WHERE NOT CASE
+            -- The database enforces approvals for every host.
+            WHEN kind = 'approval' THEN rules @> '{"keeping": {"approval": true}}'
+            -- A description does not show the members, so each host compares them with those in force itself.
+            WHEN kind LIKE 'encryption of %' THEN 'encryption' = ANY (own.protection)
+                OR coalesce(rules #> '{protection,encrypted_members}' ? substring(kind FROM ' of (.*)'), false)
+            ELSE kind = ANY (own.protection)
+        END
+        ORDER BY kind
+    )
+    FROM in_force, at_workers AS own;
+END $$;
+COMMENT ON FUNCTION protection_gaps IS
+    'For the version of each worker that has not stopped, the protection that is asked for and that it lacks.';
+
+CREATE OR REPLACE FUNCTION missing_protection(destination uuid) RETURNS text[]
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT coalesce((
+        SELECT missing
+        FROM protection_gaps(destination) JOIN served_versions AS served ON digest = version_digest
+        WHERE destination_id = destination AND is_still_served(served)
+        ORDER BY cardinality(missing), missing LIMIT 1
+    ), '{}')
+$$;
+COMMENT ON FUNCTION missing_protection IS 'The protection that jobs wait for, because no running worker provides it.';
+REVOKE ALL ON FUNCTION missing_protection FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION missing_protection TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION note_query_check(destination uuid, checked text, why text, certain boolean) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -3520,9 +3591,10 @@ DECLARE
     has_notes boolean := EXISTS (SELECT FROM source_notes WHERE destination_id = job.destination_id)
         OR EXISTS (SELECT FROM query_checks WHERE destination_id = job.destination_id AND fault IS NOT NULL);
     has_one_receiver boolean := rules ? 'rows' OR rules @> '{"keeping": {"approval": true}}';
+    unprotected text[] := ARRAY(SELECT version_digest FROM protection_gaps(job.destination_id) WHERE missing <> '{}');
     in_force destination_versions;
 BEGIN
-    IF NOT (has_notes OR has_one_receiver) THEN
+    IF NOT (has_notes OR has_one_receiver OR unprotected <> '{}') THEN
         RETURN NULL;
     END IF;
     SELECT * INTO in_force
@@ -3532,6 +3604,8 @@ BEGIN
         'queries', coalesce(rules #> '{rows,queries}', '{}'),
         'query_digest', in_force.query_digest,
         'has_source_notes', has_notes,
+        'unprotected_versions', unprotected,
+        'missing_protection', CASE WHEN unprotected = '{}' THEN '{}' ELSE missing_protection(job.destination_id) END,
         'misdirected_versions', ARRAY(
             SELECT digest
             FROM destination_versions
@@ -5494,6 +5568,13 @@ BEGIN
         outcome := 'RowsOwed';
     ELSIF named NOT IN (problem.id, found_job, coalesce(of_set, found_job)) THEN
         -- The person may not know what has happened since.
+        outcome := 'AnotherJob';
+    ELSIF named = of_set
+       AND (SELECT status FROM export_jobs WHERE id = found_job) = 'Completed'
+       AND EXISTS (SELECT FROM row_records WHERE destination_id = problem.destination_id)
+       AND NOT EXISTS (SELECT FROM export_jobs WHERE tenant_id = tenant AND delivery_key = key AND status = 'Completed')
+    THEN
+        -- Ending an incomplete set must not write off the rows that were refused in one of its files.
         outcome := 'AnotherJob';
     ELSE
         outcome := 'Dismissed';
@@ -7529,7 +7610,7 @@ BEGIN
             -- A query with a period would not find these rows again.
             -- Some of them are enough to keep the delivery from being green.
             'debts', ARRAY(
-                SELECT jsonb_build_array(key, digest)
+                SELECT jsonb_build_array(key, digest, why)
                 FROM row_debts
                 WHERE own.has_debts AND batch_id = own.id
                 LIMIT 16384
@@ -7696,7 +7777,11 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                SELECT FROM journal_lines
                WHERE attempt_id = line.attempt_id AND part = 'outcome' AND content ->> 'status' = 'Completed'
            ),
-           line.is_returned, line.lacks_rows, (first #>> '{turn,serial}')::bigint
+           line.is_returned, line.lacks_rows,
+           -- The number is with the first job of a delivery. The run of a piece has none.
+           coalesce(
+               jsonb_path_query_first(content, '$.relatives[*].turn.serial') #>> '{}', content #>> '{own,turn,serial}'
+           )::bigint
     FROM journal_lines AS line, coalesce(content #> '{relatives,0}', content -> 'own') AS first
     -- A statement that follows an acceptance is still about the time before it.
     WHERE part = 'publish'
@@ -7785,6 +7870,11 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                            'entry', entry,
                            'destination', destination.id,
                            'key', job.delivery_key,
+                           'is_piece', action = 'job.give_up' AND (
+                               SELECT bool_or(piece_of IS NOT NULL)
+                               FROM export_jobs
+                               WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
+                           ),
                            'write_off', CASE
                                WHEN action IN ('write_off_rows', 'resend_rows') THEN journal_write_off(entry.detail)
                            END,
@@ -7878,7 +7968,8 @@ RETURNS TABLE (line uuid, entry audit, destination uuid, key text, holds_back bo
 LANGUAGE sql STABLE AS $$
     WITH lost AS (
         SELECT line.attempt_id, job_id, is_returned, entry, action, (content ->> 'destination')::uuid AS destination,
-               content ->> 'key' AS key, job.status, content ->> 'run' IS NOT NULL AS is_scheduled
+               content ->> 'key' AS key, job.status, content ->> 'run' IS NOT NULL AS is_scheduled,
+               content -> 'is_piece' = 'true' AS is_piece
         FROM journal_lines AS line
         CROSS JOIN jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
         LEFT JOIN export_jobs AS job ON job.id = job_id
@@ -7906,6 +7997,9 @@ LANGUAGE sql STABLE AS $$
             THEN NOT EXISTS (SELECT FROM deliveries WHERE tenant_id = (entry).tenant_id AND delivery_key = key)
                 AND job_id NOT IN (SELECT job_id FROM lost WHERE action = 'job.cancel')
         WHEN action IN ('job.cancel', 'job.edit') THEN coalesce(status IN ('Queued', 'Running'), is_scheduled)
+        -- The rows of a piece that the restore has lost are owed anyway.
+        WHEN action = 'job.give_up' AND is_piece AND (entry).detail #>> '{stated,rows}' = 'owed'
+            THEN EXISTS (SELECT FROM deliveries WHERE tenant_id = (entry).tenant_id AND delivery_key = key)
         -- Its rows are written off again, and no job of it can still be sent.
         WHEN action IN ('row.skip', 'row.decide', 'job.give_up')
             AND NOT coalesce(status IN ('Queued', 'Running'), is_scheduled)
@@ -8937,8 +9031,11 @@ BEGIN
         )
         WHERE id = own.id
         RETURNING * INTO own;
-        PERFORM add_debts(own, array_agg((debt ->> 0)::uuid), array_agg((debt ->> 1)::bigint), 'due')
-        FROM jsonb_array_elements(written -> 'debts') AS debt;
+        PERFORM add_debts(own, array_agg((debt ->> 0)::uuid), array_agg((debt ->> 1)::bigint), why)
+        FROM jsonb_array_elements(written -> 'debts') AS debt,
+             -- A build fails if it has only bad rows, unless it knows them to be bad.
+             CAST(CASE debt ->> 2 WHEN 'bad' THEN 'bad' ELSE 'due' END AS text) AS why
+        GROUP BY why;
     END IF;
     INSERT INTO row_files
     SELECT upload_id, own.id, positions
@@ -12591,6 +12688,8 @@ CREATE OR REPLACE FUNCTION may_take_effect(
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     in_force public.destination_versions;
+    -- This host's version, if it is on record.
+    known public.destination_versions;
     own CONSTANT text := public.revision_of(own_revision, own_digest);
     -- The revisions that this host's directory was last seen with.
     seen text[];
@@ -12600,6 +12699,18 @@ BEGIN
     WHERE destination_id = destination AND in_force_since IS NOT NULL;
     IF NOT FOUND OR in_force.digest = own_digest OR own_revision > nullif(in_force.revision, 0) THEN
         RETURN true;
+    END IF;
+    SELECT * INTO known FROM public.destination_versions WHERE destination_id = destination AND digest = own_digest;
+    -- Where an edit has added protection, only an edit brings back a version without it. Where hosts are replaced
+    -- instead, starting them with the earlier files is the way to go back.
+    IF occasion <> 'edit' AND in_force.was_edited AND known.chosen_at < in_force.chosen_at
+       AND NOT public.protection_of(known.description) @> public.protection_of(in_force.description)
+       AND NOT EXISTS (
+           SELECT FROM public.served_versions
+           WHERE destination_id = destination AND directory = own_directory AND digest = in_force.digest
+       )
+    THEN
+        RETURN false;
     END IF;
     -- Without two numbers, only the history tells which partner.toml is newer.
     IF 0 IN (own_revision, in_force.revision) AND own <> public.revision_of(in_force.revision, in_force.digest) THEN
@@ -12645,6 +12756,13 @@ BEGIN
        )
     THEN
         RETURN false;
+    END IF;
+    -- A new version that adds protection does not wait for the other hosts. A restore may have lost it.
+    IF known.chosen_at IS NULL AND own_revision NOT BETWEEN 1 AND in_force.revision - 1
+       AND public.protection_of(known.description) @> public.protection_of(in_force.description)
+       AND public.protection_of(known.description) <> public.protection_of(in_force.description)
+    THEN
+        RETURN true;
     END IF;
     RETURN NOT EXISTS (
         SELECT FROM public.served_versions AS other
@@ -12839,6 +12957,7 @@ DECLARE
     missing export_jobs;
     keys text[];
     is_dismissed boolean;
+    is_abandoned_set boolean := false;
     refused uuid;
 BEGIN
     SELECT * INTO delivery FROM deliveries WHERE tenant_id = tenant AND delivery_key = key;
@@ -12901,7 +13020,24 @@ BEGIN
     job := own.id;
     -- Whatever goes wrong with the file after a dismissal opens a new problem, which is then the latest.
     is_dismissed := coalesce(latest.closed_as = 'dismissed' AND latest.job_id = own.id, false);
-    IF own.status = 'Completed' THEN
+    -- Giving up an incomplete set decides nothing about the rows that were refused in its delivered files.
+    IF cardinality(keys) > 1 AND own.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped') THEN
+        is_abandoned_set := EXISTS (
+            SELECT FROM problems AS ended
+            WHERE ended.tenant_id = tenant
+              AND ended.delivery_key = key
+              AND ended.job_id = own.id
+              AND ended.closed_as = 'dismissed'
+              AND ended.state IN ('failed', 'rejected')
+        )
+        AND EXISTS (
+            SELECT FROM export_jobs AS one
+            JOIN job_answers AS standing ON standing.job_id = one.id
+            WHERE one.tenant_id = tenant AND one.delivery_key = ANY (keys) AND standing.result = 'partly_accepted'
+        );
+        is_dismissed := is_dismissed OR is_abandoned_set;
+    END IF;
+    IF own.status = 'Completed' OR is_abandoned_set THEN
         SELECT one.id
         INTO refused
         FROM export_jobs AS one
@@ -12915,6 +13051,8 @@ BEGIN
             SELECT 'rows_refused', refused INTO state, job;
             RETURN;
         END IF;
+    END IF;
+    IF own.status = 'Completed' THEN
         state := CASE WHEN is_dismissed AND latest.state = 'contradicted' THEN 'dismissed' ELSE 'delivered' END;
         RETURN;
     ELSIF own.status = 'OutcomeUnknown' THEN

@@ -76,6 +76,13 @@ BEGIN
     ELSIF named NOT IN (problem.id, found_job, coalesce(of_set, found_job)) THEN
         -- The person may not know what has happened since.
         outcome := 'AnotherJob';
+    ELSIF named = of_set
+       AND (SELECT status FROM export_jobs WHERE id = found_job) = 'Completed'
+       AND EXISTS (SELECT FROM row_records WHERE destination_id = problem.destination_id)
+       AND NOT EXISTS (SELECT FROM export_jobs WHERE tenant_id = tenant AND delivery_key = key AND status = 'Completed')
+    THEN
+        -- Ending an incomplete set must not write off the rows that were refused in one of its files.
+        outcome := 'AnotherJob';
     ELSE
         outcome := 'Dismissed';
         UPDATE problems

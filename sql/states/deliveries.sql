@@ -9,6 +9,7 @@ DECLARE
     missing export_jobs;
     keys text[];
     is_dismissed boolean;
+    is_abandoned_set boolean := false;
     refused uuid;
 BEGIN
     SELECT * INTO delivery FROM deliveries WHERE tenant_id = tenant AND delivery_key = key;
@@ -71,7 +72,24 @@ BEGIN
     job := own.id;
     -- Whatever goes wrong with the file after a dismissal opens a new problem, which is then the latest.
     is_dismissed := coalesce(latest.closed_as = 'dismissed' AND latest.job_id = own.id, false);
-    IF own.status = 'Completed' THEN
+    -- Giving up an incomplete set decides nothing about the rows that were refused in its delivered files.
+    IF cardinality(keys) > 1 AND own.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped') THEN
+        is_abandoned_set := EXISTS (
+            SELECT FROM problems AS ended
+            WHERE ended.tenant_id = tenant
+              AND ended.delivery_key = key
+              AND ended.job_id = own.id
+              AND ended.closed_as = 'dismissed'
+              AND ended.state IN ('failed', 'rejected')
+        )
+        AND EXISTS (
+            SELECT FROM export_jobs AS one
+            JOIN job_answers AS standing ON standing.job_id = one.id
+            WHERE one.tenant_id = tenant AND one.delivery_key = ANY (keys) AND standing.result = 'partly_accepted'
+        );
+        is_dismissed := is_dismissed OR is_abandoned_set;
+    END IF;
+    IF own.status = 'Completed' OR is_abandoned_set THEN
         SELECT one.id
         INTO refused
         FROM export_jobs AS one
@@ -85,6 +103,8 @@ BEGIN
             SELECT 'rows_refused', refused INTO state, job;
             RETURN;
         END IF;
+    END IF;
+    IF own.status = 'Completed' THEN
         state := CASE WHEN is_dismissed AND latest.state = 'contradicted' THEN 'dismissed' ELSE 'delivered' END;
         RETURN;
     ELSIF own.status = 'OutcomeUnknown' THEN

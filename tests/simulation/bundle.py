@@ -112,7 +112,7 @@ class Bundle:
             "approval = true" * self.needs_approval,
             'keep_files = "5d"' * self.keeps_files,
             "serial = { first = 1 }" * self.has_serials,
-            "aproval = true" * self.has_typo,
+            "in_ordr = true" * self.has_typo,
             schedule * (self.is_scheduled and not self.has_lost_schedule),
             *(DESTINATION.format(self.destination(one), self.name, one, self.folder(one)) for one in TENANTS),
         ]

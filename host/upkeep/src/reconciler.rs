@@ -101,7 +101,7 @@ impl Reconciler {
                         partners.extend(partner.clone());
                         under_way.push(async move {
                             let result = if partner.is_some() {
-                                self.look(&look).await
+                                Box::pin(self.look(&look)).await
                             } else {
                                 self.settle_from_row(&look).await
                             };

@@ -318,7 +318,11 @@ async fn end(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result<(), Op
         }
     }
     if let Some(other) = dismiss(job.id).await?.found_job.filter(|other| *other != job.id) {
-        dismiss(other).await?;
+        // Rows that were refused in a delivered file of the set need a decision of their own.
+        let shown = record(pool, JobRef { id: other, ..job }).await?;
+        if !(shown.job.status == Status::Completed && shown.withholds_rows()) {
+            dismiss(other).await?;
+        }
     }
     Ok(())
 }

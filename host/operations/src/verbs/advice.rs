@@ -60,15 +60,20 @@ pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> 
         }
         Ok(_) | Err(_) => {}
     }
-    // A set cannot be given up while its last file may have arrived.
-    if story.way_out.as_ref() == Some(&give_up)
-        && waybill_store::find_job(pool, ended.id).await?.is_some_and(|last| last.status == Status::OutcomeUnknown)
-    {
+    // A set cannot be given up while its last file may have arrived, and that decides on refusals only if it is complete.
+    let last = record.conditions.set.as_ref().and_then(|set| set.files.last());
+    let is_unknown = last.is_some_and(|last| last.status == Status::OutcomeUnknown && last.job == ended.id);
+    let is_incomplete = whole_set.is_some() && last.is_some_and(|last| last.status != Status::Completed);
+    if (is_unknown || is_incomplete) && story.way_out.as_ref() == Some(&give_up) {
         (story.dismissal, story.way_out) = (None, None);
-        if whole_set.is_some() && story.recommended.as_ref().is_some_and(|one| one.action == Some(give_up)) {
-            let advice = "First settle whether the last file of its set has arrived.";
-            story.recommended = Some(Recommendation::new(&record, advice, Some(Action::Explain(ended))));
-        }
+    }
+    if is_incomplete && story.recommended.as_ref().is_some_and(|one| one.action == Some(give_up)) {
+        let advice = if is_unknown {
+            "First settle whether the last file of its set has arrived."
+        } else {
+            "Rows were refused in several files of this incomplete set, so they can only be sent again. Resume the partner, then retry each file."
+        };
+        story.recommended = Some(Recommendation::new(&record, advice, is_unknown.then_some(Action::Explain(ended))));
     }
     Ok(story)
 }

@@ -1,16 +1,16 @@
 //! A verb says what it will send, and sends nothing else.
 
 use serde_json::json;
-use waybill_tests::ApiHost;
 use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{ApiHost, SftpPartner};
 
 use super::{DESTINATIONS, MANIFEST, ids, payments, sql};
 use crate::answers::{BY_FILE, answer, read_answers};
 
 const READER: &str = "builtin = 'csv'\nname = 'out/*'\nunnamed_rows = 'accepted'";
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_advised_retry_of_a_set_sends_only_its_refused_rows_and_only_as_confirmed() -> anyhow::Result<()> {
+/// Twelve payments, in files of four.
+async fn payments_in_sets() -> anyhow::Result<SftpPartner> {
     let acme = payments(&[KEEPS], "once", "").await?;
     sql(&acme, "INSERT INTO source.payments SELECT generate_series(3, 12)");
     acme.edit(DESTINATIONS, "row_key =", "amount = 'amount'\nrow_key =");
@@ -20,8 +20,12 @@ async fn the_advised_retry_of_a_set_sends_only_its_refused_rows_and_only_as_conf
         "[options]",
         "[[member]]\nname = '{key}-{part}.csv'\nquery = 'rows'\nsplit = { rows = 4 }\n[options]",
     );
-    read_answers(&acme, READER, BY_FILE)?;
-    let acme = ApiHost::of(acme, "").await?;
+    read_answers(&acme, READER, BY_FILE).map(|()| acme)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_advised_retry_of_a_set_sends_only_its_refused_rows_and_only_as_confirmed() -> anyhow::Result<()> {
+    let acme = ApiHost::of(payments_in_sets().await?, "").await?;
     acme.delivered("a").await?;
     answer(&acme, "first", "file,row,result,reason\na-1.csv,1,accepted,\n").await?;
     acme.ok("waybill answer add --job a --result refused --reason phoned");
@@ -85,4 +89,23 @@ async fn giving_up_a_run_names_the_rows_that_a_retry_will_still_send() -> anyhow
     acme.becomes(&acme.create("b"), "Rejected").await?;
     assert_eq!(super::state(&acme, "b"), "nothing_to_send");
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn rows_that_were_refused_in_an_abandoned_set_still_need_a_decision() -> anyhow::Result<()> {
+    let acme = payments_in_sets().await?;
+    let _host = acme.host().await?;
+    acme.server.put("/a-3.csv", "a stranger's file")?;
+    sql(&acme, "INSERT INTO source.payments VALUES (13)");
+    acme.create("a");
+    acme.tells("a", "Once the file that is in the way is gone").await?;
+    answer(&acme, "rows", "file,row,result,reason\na-1.csv,1,refused,closed\na-2.csv,5,refused,closed\n").await?;
+    acme.ok("waybill job give-up a --rows written-off --reason 'paid by hand'");
+    acme.until("waybill status --json", "\"state\": \"rows_refused\"").await?;
+
+    acme.ok("waybill job retry a/1 --reason fixed");
+    acme.run("waybill job give-up a/2 --rows written-off --reason 'paid by hand'").says(0, &["1 refused row"]);
+    acme.delivered("b").await?;
+    assert_eq!(ids(&acme, "b-1"), [1]);
+    acme.until("waybill status", "Nothing needs a person").await.map(drop)
 }

@@ -20,11 +20,11 @@ use super::access::absolute;
 use super::example::Example;
 use super::prompt::{Prompt, any_text, existing_file, yes_or_no};
 use super::proposal::{WholeTable, table_name};
-use super::rows::ask_for_key;
 use crate::cli::arguments::UsageError;
 
 /// The private file in the bundle for an address that has a password.
 pub(super) const ADDRESS_FILE: &str = "database-url";
+const KEY_QUESTION: &str = "Which columns identify a row? (such as id, or order_id, line)";
 const DESCRIBE_WITHIN: Duration = Duration::from_secs(20);
 /// This is half of the size that `destinations.toml` may have.
 const LONGEST_QUERY_BYTES: u64 = 512 << 10;
@@ -269,6 +269,27 @@ impl Query {
             Err(SourceError::Unreachable { .. }) if self.is_embedded => Ok(None),
             Err(error) => Err(refusal(&error, prompt)),
         }
+    }
+}
+
+/// An empty answer takes the proposed key. `missing` is the error for a script.
+pub(super) fn ask_for_key(
+    proposed: Option<Vec<String>>,
+    columns: Option<&[Column]>,
+    missing: &str,
+    prompt: Prompt,
+) -> anyhow::Result<Vec<String>> {
+    let parse = |text: &str| {
+        let names: Vec<_> = text.split(',').map(|name| name.trim().to_owned()).collect();
+        if names.iter().any(String::is_empty) {
+            return Err("put one comma between two names".to_owned());
+        }
+        let fault = columns.and_then(|columns| key_columns(&names, columns).err());
+        fault.map_or(Ok(names), |fault| Err(fault.to_string()))
+    };
+    match proposed.filter(|_| prompt.is_interactive()) {
+        Some(key) => Ok(prompt.ask(&format!("{KEY_QUESTION} [{}]", key.join(", ")), parse)?.unwrap_or(key)),
+        None => prompt.require(KEY_QUESTION, missing, parse),
     }
 }
 

@@ -1,14 +1,12 @@
 //! Decides which rows each file has, with the key and the query that this needs.
 
 use waybill_rules::schedule::PERIOD;
-use waybill_source::{Column, Layout, key_columns};
+use waybill_source::{Column, Layout};
 
 use super::prompt::{Prompt, yes_or_no};
 use super::proposal::without_period_start;
-use super::query::Query;
+use super::query::{Query, ask_for_key};
 use crate::cli::output::Output;
-
-const KEY_QUESTION: &str = "Which columns identify a row? (such as id, or order_id, line)";
 
 pub(super) fn ask_which_rows(prompt: Prompt) -> anyhow::Result<String> {
     let question = "Does each file have all rows, only new ones, or also changed ones? [all/new/changes]";
@@ -18,27 +16,6 @@ pub(super) fn ask_which_rows(prompt: Prompt) -> anyhow::Result<String> {
         "changes" | "changed" => Ok("changes".to_owned()),
         _ => Err("answer all, new or changes".to_owned()),
     })
-}
-
-/// An empty answer takes the proposed key. `missing` is the error for a script.
-pub(super) fn ask_for_key(
-    proposed: Option<Vec<String>>,
-    columns: Option<&[Column]>,
-    missing: &str,
-    prompt: Prompt,
-) -> anyhow::Result<Vec<String>> {
-    let parse = |text: &str| {
-        let names: Vec<_> = text.split(',').map(|name| name.trim().to_owned()).collect();
-        if names.iter().any(String::is_empty) {
-            return Err("put one comma between two names".to_owned());
-        }
-        let fault = columns.and_then(|columns| key_columns(&names, columns).err());
-        fault.map_or(Ok(names), |fault| Err(fault.to_string()))
-    };
-    match proposed.filter(|_| prompt.is_interactive()) {
-        Some(key) => Ok(prompt.ask(&format!("{KEY_QUESTION} [{}]", key.join(", ")), parse)?.unwrap_or(key)),
-        None => prompt.require(KEY_QUESTION, missing, parse),
-    }
 }
 
 impl Query {
