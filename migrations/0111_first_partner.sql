@@ -33,3 +33,23 @@ JOIN export_jobs AS whole ON whole.id = member.member_of
 WHERE answered.result = 'partly_accepted' AND whole.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped')
   AND whole.purged_at IS NULL
 ON CONFLICT DO NOTHING;
+
+-- These functions no longer compose messages, which changes their results or arguments.
+DROP FUNCTION keep_reply_fields, retire_incomplete_answer, unjournaled_publishes, unrecorded_deliveries, withdraw_served_versions;
+
+-- Settling a refused file as delivered hid the refusal. Those of the last 30 days become problems, through the event's trigger.
+-- The event has the time of the refusal, so that rows which were sent again since then need nobody.
+INSERT INTO events (type, tenant_id, destination_id, job_id, detail, recorded_at)
+SELECT 'job.contradicted', job.tenant_id, job.destination_id, job.id,
+       jsonb_build_object(
+           'status', job.status, 'delivery_key', job.delivery_key, 'why', 'The partner refused this file.',
+           'is_refusal', true
+       ),
+       answered.raised_at
+FROM job_answers AS answered
+JOIN export_jobs AS job ON job.id = answered.job_id
+WHERE answered.result = 'refused' AND job.status = 'Completed'
+  AND answered.raised_at > statement_timestamp() - interval '30 days'
+  AND NOT EXISTS (
+      SELECT FROM events WHERE job_id = job.id AND type = 'job.contradicted' AND detail ->> 'status' = 'Completed'
+  );

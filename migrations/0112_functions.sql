@@ -192,7 +192,7 @@ REVOKE ALL ON FUNCTION answers_added_by FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION answers_added_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION keep_reply_fields(of_job uuid, attempt uuid, kept jsonb) RETURNS text
+CREATE OR REPLACE FUNCTION keep_reply_fields(of_job uuid, attempt uuid, kept jsonb) RETURNS text[]
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     job export_jobs;
@@ -220,19 +220,20 @@ BEGIN
     EXCEPTION WHEN unique_violation THEN
         RETURN coalesce(
             (
-                SELECT format('the %s %s already belongs to the job %s', other.name, other.value, other.job_id)
+                SELECT ARRAY[other.name, other.value, other.job_id::text]
                 FROM jsonb_each_text(kept -> 'fields') AS own
                 JOIN reply_fields AS other ON (other.value, other.name, other.id_at) = (own.value, own.key, place)
                 WHERE other.job_id <> of_job
                 LIMIT 1
             ),
-            'its id already belongs to another job'
+            '{}'
         );
     END;
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION keep_reply_fields IS
-    'Records the fields of a reply. If an id among them is another job''s, it records none and says so.';
+    'Records the fields of a reply. If an id among them is another job''s, it records none, and returns the field, the '
+    'id and that job, or an empty array if that job is gone.';
 REVOKE ALL ON FUNCTION keep_reply_fields FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION keep_reply_fields TO waybill_worker;
 
@@ -268,7 +269,7 @@ BEGIN
             DELETE FROM awaited_results WHERE job_id = job.id;
             CONTINUE;
         END IF;
-        -- This comes before the request, so that a job at which the API fails does not stand before the others again.
+        -- This comes before the request, so that a job at which the API fails does not go before the others again.
         UPDATE awaited_results
         SET next_at = round_began + greatest(pause, least((round_began - since) / 10, '1 hour'))
         WHERE job_id = job.id;
@@ -900,7 +901,7 @@ CREATE OR REPLACE FUNCTION claim_answer_folder(
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    -- During a hold, the database may lack the job that an answer is about.
+    -- In recovery mode, the database may lack the job that an answer is about.
     IF installation_is_held() THEN
         RETURN;
     END IF;
@@ -1018,7 +1019,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION pass_over_old_answers IS
     'At a reader''s first listing, records the files that cannot be about a delivery of ours, so that they are never '
-    'fetched. Returns when the first job that left was created.';
+    'fetched. Returns when the first job that was sent was created.';
 REVOKE ALL ON FUNCTION pass_over_old_answers FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION pass_over_old_answers TO waybill_worker;
 
@@ -1228,12 +1229,9 @@ COMMENT ON FUNCTION finish_reading IS 'Ends a reading, so that its findings coun
 REVOKE ALL ON FUNCTION finish_reading FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION finish_reading TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION retire_incomplete_answer(incomplete uuid, whole uuid) RETURNS void
+CREATE OR REPLACE FUNCTION retire_incomplete_answer(incomplete uuid, whole uuid, reason text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT dismiss_answer(
-        earlier.tenant_id, earlier.id, 'Waybill',
-        'The partner was still writing it, and the whole file has been read since.'
-    )
+    SELECT dismiss_answer(earlier.tenant_id, earlier.id, 'Waybill', reason)
     FROM answers AS earlier
     JOIN answers AS later USING (destination_id, name)
     WHERE earlier.id = incomplete
@@ -6850,7 +6848,7 @@ BEGIN
             AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person LIMIT 1)
       )
     UNION ALL
-    SELECT DISTINCT 'rows_to_follow', keyed.id, format('owed rows of the query "%s"', query), NULL::text, false
+    SELECT DISTINCT 'rows_to_follow', keyed.id, query, NULL::text, false
     FROM keyed
     JOIN row_records AS known ON destination_id = keyed.id AND retired_at IS NULL
     JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
@@ -6860,7 +6858,7 @@ BEGIN
     FROM keyed JOIN row_records ON destination_id = keyed.id AND retired_at IS NULL
     WHERE enabled AND send = 'changes'
     UNION ALL
-    SELECT 'no_balance', id, 'its rows are not balanced', NULL, false
+    SELECT 'no_balance', id, 'ledger', NULL, false
     FROM keyed
     WHERE enabled AND NOT rules -> 'rows' ? 'balance_seconds'
     UNION ALL
@@ -7138,6 +7136,7 @@ BEGIN
     RETURN (
         WITH waiting AS (
             SELECT known.id AS ledger, query, batch.scope_digest, batch.kind = 'balance' AS is_found_by_balance,
+                   min(batch.id) AS first_batch,
                    min(greatest(batch.began_at, batch.returned_at, seen.began_at, seen.returned_at,
                                 (SELECT max(recorded_at) FROM cancellation_requests
                                  WHERE tenant_id = job.tenant_id AND job_id = job.id))) AS since
@@ -7160,6 +7159,11 @@ BEGIN
             GROUP BY known.id, batch.scope_digest, is_found_by_balance)
         SELECT coalesce(jsonb_agg(jsonb_build_object(
             'query', query, 'since', since, 'is_found_by_balance', is_found_by_balance, 'scope', selected.scope,
+            'skipped_since', (
+                SELECT min(began_at) FROM row_batches AS file
+                WHERE record_id = ledger AND id >= first_batch AND scope_digest = waiting.scope_digest
+                  AND id > coalesce(latest.batch, 0) AND rows_taken > 0
+                  AND (SELECT skip FROM small_exports WHERE job_id = file.job_id)),
             'has_job', EXISTS (
                 SELECT FROM export_jobs AS job
                 WHERE destination_id = destination AND status IN ('Queued', 'Running')
@@ -7167,7 +7171,7 @@ BEGIN
                   AND NOT EXISTS (SELECT FROM jsonb_each_text(selected.scope) WHERE value <> job.scope ->> key)),
             'backlogs', coalesce(latest.backlogs, '{}'))), '[]')
         FROM waiting, LATERAL (
-            SELECT array_agg(job_id ORDER BY id DESC) AS jobs,
+            SELECT array_agg(job_id ORDER BY id DESC) AS jobs, max(id) FILTER (WHERE rows_taken > 0) AS batch,
                    array_agg(CASE WHEN rows_taken >= max_rows THEN rows_left ELSE 0 END ORDER BY id DESC) AS backlogs
             FROM (SELECT * FROM row_batches AS file
                   WHERE record_id = ledger AND scope_digest = waiting.scope_digest AND kind = 'file'
@@ -7213,6 +7217,21 @@ BEGIN
         ),
         'expected', (SELECT definition FROM expected_files WHERE destination_id = one.id),
         'owed', CASE WHEN rules ? 'rows' THEN rows_awaiting_file(id) ELSE '[]' END,
+        'skipped_since', CASE
+            WHEN contract ->> 'small' = 'skip' AND NOT EXISTS (
+                SELECT FROM row_records WHERE destination_id = one.id AND retired_at IS NULL AND send <> 'all'
+            ) THEN (
+                SELECT min(greatest(created_at, not_before))
+                FROM export_jobs AS job
+                WHERE destination_id = one.id
+                  AND status = 'Rejected'
+                  AND (SELECT skip AND size > 0 FROM small_exports WHERE job_id = job.id)
+                  AND created_at > (
+                      SELECT coalesce(max(created_at), '-infinity')
+                      FROM export_jobs WHERE destination_id = one.id AND status = 'Completed'
+                  )
+            )
+        END,
         'balance', (
             SELECT jsonb_build_object(
                 'why_incomplete', why_incomplete,
@@ -7688,6 +7707,10 @@ COMMENT ON FUNCTION journal_entry IS
 REVOKE ALL ON FUNCTION journal_entry FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION journal_entry TO waybill_worker;
 
+CREATE OR REPLACE FUNCTION last_acceptance() RETURNS timestamptz LANGUAGE sql STABLE
+    RETURN (SELECT coalesce(max(recorded_at), '-infinity') FROM accepted_losses WHERE job_id IS NULL);
+COMMENT ON FUNCTION last_acceptance IS 'A person has accepted whatever was lost before this time.';
+
 CREATE OR REPLACE FUNCTION present_journal(journal uuid, its_place text, its_end text) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
@@ -7762,7 +7785,7 @@ BEGIN
         END IF;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION hand_in_lines IS 'Stores lines of a journal during a hold.';
+COMMENT ON FUNCTION hand_in_lines IS 'Stores lines of a journal in recovery mode.';
 REVOKE ALL ON FUNCTION hand_in_lines FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION hand_in_lines TO waybill_corrector, waybill_worker;
 
@@ -7803,7 +7826,7 @@ COMMENT ON FUNCTION journaled_deliveries IS
 REVOKE ALL ON FUNCTION journaled_deliveries FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION journaled_deliveries TO waybill_corrector;
 
-CREATE OR REPLACE FUNCTION unrecorded_deliveries(destination uuid) RETURNS text[]
+CREATE OR REPLACE FUNCTION unrecorded_deliveries(destination uuid) RETURNS jsonb[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT ARRAY(
         SELECT DISTINCT called
@@ -7817,7 +7840,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                  )
              ) AS since (has_skipped),
              LATERAL (
-                 SELECT delivery_key
+                 SELECT to_jsonb(delivery_key)
                  FROM export_jobs AS job
                  WHERE NOT has_skipped
                    AND destination_id = destination
@@ -7832,11 +7855,11 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                        WHERE record_id = known.id AND built_at IS NOT NULL
                    )
                  UNION ALL
-                 SELECT format('the file that the answer %s is about', name)
+                 SELECT jsonb_build_object('file_of_answer', name)
                  FROM answers_about_forgotten_files(destination) AS name
                  WHERE NOT has_skipped
                  UNION ALL
-                 SELECT key
+                 SELECT to_jsonb(key)
                  FROM journaled_deliveries() AS one
                  WHERE NOT has_skipped
                    AND one.destination = known.destination_id
@@ -8214,7 +8237,7 @@ LANGUAGE sql STABLE AS $$
     FROM journals, database_history() AS here
     WHERE handed_in_under = here::text
        OR seen_at > backup - interval '30 days'
-           -- A journal that was missing at an earlier restore, and ever since, has been spoken of.
+           -- A journal that was missing at an earlier restore, and ever since, was accepted as lost.
            AND NOT EXISTS (
                SELECT FROM accepted_losses AS accepted
                WHERE job_id IS NULL
@@ -8230,19 +8253,21 @@ LANGUAGE sql STABLE AS $$
       AND coalesce(stopped_at, seen_at + interval '1 minute') > backup
 $$;
 COMMENT ON FUNCTION journals_since IS
-    'The hosts that may have published since the backup, and how their journals stand.';
+    'The hosts that may have published since the backup, and the status of their journals.';
 REVOKE ALL ON FUNCTION journals_since FROM PUBLIC;
 
-CREATE OR REPLACE FUNCTION unjournaled_publishes() RETURNS SETOF text LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION unjournaled_publishes() RETURNS SETOF jsonb LANGUAGE sql STABLE AS $$
     SELECT DISTINCT called
     FROM (
         SELECT attempt_id, fenced_at,
-               coalesce((SELECT delivery_key FROM export_jobs WHERE id = job_id), 'the job ' || job_id), NULL::uuid,
-               NULL
+               coalesce(
+                   (SELECT to_jsonb(delivery_key) FROM export_jobs WHERE id = job_id), jsonb_build_object('job', job_id)
+               ),
+               NULL::uuid, NULL
         FROM forgotten_fences
         UNION ALL
         SELECT (earlier ->> 'attempt')::uuid, (earlier ->> 'at')::timestamptz,
-               format('%s (by the host %s)', earlier ->> 'key', earlier ->> 'by'),
+               jsonb_build_object('key_and_host', ARRAY[earlier ->> 'key', coalesce(earlier ->> 'by', '')]),
                (content #>> '{own,job,tenant_id}')::uuid, earlier ->> 'key'
         FROM journal_lines, jsonb_extract_path(content, 'earlier') AS earlier
         WHERE part = 'publish'
@@ -8288,7 +8313,7 @@ BEGIN
                 obstacles := obstacles || jsonb_build_object(line.attempt_id, SQLERRM);
             WHEN unique_violation OR foreign_key_violation THEN
                 obstacles := obstacles || jsonb_build_object(
-                    line.attempt_id, format('it does not fit the other jobs of its delivery (%s)', SQLERRM)
+                    line.attempt_id, jsonb_build_object('violated_constraint', SQLERRM)
                 );
         END;
     END LOOP;
@@ -8311,8 +8336,8 @@ BEGIN
     RETURN obstacles;
 END $$;
 COMMENT ON FUNCTION return_deliveries IS
-    'Puts the publishes and write-offs that were handed in on record, and says for each attempt that stays out why it '
-    'does.';
+    'Restores the publishes and write-offs that were handed in, and returns the obstacle for each attempt that cannot '
+    'be restored.';
 REVOKE ALL ON FUNCTION return_deliveries FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION trust_records(of_destinations uuid[]) RETURNS void LANGUAGE sql AS $$
@@ -8322,8 +8347,19 @@ CREATE OR REPLACE FUNCTION trust_records(of_destinations uuid[]) RETURNS void LA
     WHERE destination_id = ANY (of_destinations);
     SELECT wake_job(id) FROM export_jobs WHERE destination_id = ANY (of_destinations) AND status = 'Queued';
 $$;
-COMMENT ON FUNCTION trust_records IS 'Ends the wait of records of rows that have got everything back.';
+COMMENT ON FUNCTION trust_records IS 'Ends the wait of the ledgers that are completely restored.';
 REVOKE ALL ON FUNCTION trust_records FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION waited_before_restore(known_system bigint, known_timeline bigint) RETURNS boolean
+LANGUAGE sql STABLE AS $$
+    SELECT known_system <> 0 AND coalesce((
+        SELECT system <> known_system OR timeline > known_timeline FROM accepted_losses
+        WHERE job_id IS NULL AND NOT (standing AND fences_intact) ORDER BY id DESC LIMIT 1), false)
+$$;
+COMMENT ON FUNCTION waited_before_restore IS
+    'True of a schedule, counter or ledger that still lacked its statement about an earlier restore when the backup '
+    'was made.';
+REVOKE ALL ON FUNCTION waited_before_restore FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION end_hold_by_journals(person text, reason text) RETURNS uuid[] LANGUAGE plpgsql AS $$
 DECLARE
@@ -8374,8 +8410,8 @@ BEGIN
     RETURN answered;
 END $$;
 COMMENT ON FUNCTION end_hold_by_journals IS
-    'Accepts the loss, and lets schedules, counters and records of rows go on. It returns the destinations whose '
-    'answers are read first.';
+    'Accepts the loss, and resumes schedules, counters and ledgers. It returns the destinations whose answers are read '
+    'first.';
 REVOKE ALL ON FUNCTION end_hold_by_journals FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION confirm_answered_records() RETURNS void LANGUAGE plpgsql AS $$
@@ -8403,8 +8439,8 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION confirm_answered_records IS
-    'After a recovery, lets a record of rows go on once the partner''s answers are read, unless one is about a file '
-    'that no journal had.';
+    'After a recovery, resumes a ledger once the partner''s answers are read, unless one is about a file that no '
+    'journal had.';
 REVOKE ALL ON FUNCTION confirm_answered_records FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION lock_for_recovery() RETURNS void LANGUAGE plpgsql AS $$
@@ -8442,8 +8478,8 @@ BEGIN
     RETURN greatest(0, waiting - (SELECT count(*) FROM journaled_deliveries() WHERE NOT is_returned));
 END $$;
 COMMENT ON FUNCTION return_journaled IS
-    'Puts the publishes that were handed in on record, and counts them. Their keys, numbers, runs and rows then bind '
-    'a person''s statements.';
+    'Restores the publishes that were handed in, and counts them. Their keys, numbers, runs and rows then bind a '
+    'person''s statements.';
 REVOKE ALL ON FUNCTION return_journaled FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION return_journaled TO waybill_corrector;
 
@@ -8494,7 +8530,7 @@ BEGIN
                 'rows', content #> '{own,job,row_count}',
                 'published_at', fenced_at,
                 'status', (SELECT status FROM export_jobs WHERE id = line.job_id AND line.is_returned),
-                'obstacle', obstacles ->> attempt::text,
+                'obstacle', obstacles -> attempt::text,
                 'is_in_folder', (destination, file) IN (SELECT destination, name FROM listed)
             )
             FROM journaled
@@ -8536,7 +8572,7 @@ BEGIN
     RETURN plan || '{"ends_hold": false, "awaits_answers": []}';
 END $$;
 COMMENT ON FUNCTION recover_from_journals IS
-    'Puts the forgotten deliveries on record, ends the hold if nothing speaks against that, and describes both. A '
+    'Restores the forgotten deliveries, ends recovery mode if nothing speaks against that, and describes both. A '
     'caller who only wants the plan rolls back. listings has the files in the partners'' folders.';
 REVOKE ALL ON FUNCTION recover_from_journals FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION recover_from_journals TO waybill_corrector;
@@ -10283,7 +10319,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION has_sent_rows IS
-    'False while a record has no row that has left or is leaving, so that no change can make it wrong.';
+    'False while a ledger has no row that was sent or is being sent, so that no change can make it wrong.';
 REVOKE ALL ON FUNCTION has_sent_rows FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION record_returned_to(known row_records) RETURNS integer LANGUAGE plpgsql STABLE AS $$
@@ -10294,7 +10330,7 @@ BEGIN
     END;
 END $$;
 COMMENT ON FUNCTION record_returned_to IS
-    'The former record that goes on after either answer, because the change is a return to its receiver or source.';
+    'The former ledger that continues after either answer, because the change goes back to its receiver or source.';
 REVOKE ALL ON FUNCTION record_returned_to FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION follow_receiver(own destination_versions, former destination_versions) RETURNS void
@@ -10310,7 +10346,7 @@ BEGIN
           receiver IS NULL
           OR (receiver <> own.receiver AND NOT has_sent_rows(id) AND former_record(known, NULL) IS NULL)
       );
-    -- A record from an earlier release learns its source from the next build, unless the query's address is edited
+    -- A ledger from an earlier release learns its source from the next build, unless the query's address is edited
     -- before that.
     UPDATE row_records SET sources = '{the database at its former address}'
     WHERE destination_id = own.destination_id AND sources = '{}' AND former.digest IS NOT NULL AND EXISTS (
@@ -10318,7 +10354,7 @@ BEGIN
         WHERE own.description -> key IS DISTINCT FROM former.description -> key);
     -- A query with a new name and new SQL may return other rows under the same keys. The next build asks.
     UPDATE row_records
-    SET sources = '{its rows under another name and with other SQL}'
+    SET sources = '{renamed_query}'
     WHERE destination_id = own.destination_id
       AND retired_at IS NULL
       AND NOT former.description ? format('queries.%s.sql', query)
@@ -10373,7 +10409,7 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION follow_receiver IS
-    'Gives new records the receiver in force, withdraws approvals for another one, and notices a destination that '
+    'Gives new ledgers the receiver in force, withdraws approvals for another one, and notices a destination that '
     'takes the place of another.';
 REVOKE ALL ON FUNCTION follow_receiver FROM PUBLIC;
 
@@ -10388,7 +10424,7 @@ BEGIN
     END;
 END $$;
 COMMENT ON FUNCTION question_about_source IS
-    'What a person must answer before a record takes rows from this source, with keys of this spelling.';
+    'What a person must answer before a ledger takes rows from this source, with keys of this spelling.';
 REVOKE ALL ON FUNCTION question_about_source FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION question_about_source TO waybill_worker;
 
@@ -10458,7 +10494,7 @@ BEGIN
     WHERE NOT FOUND;
 END $$;
 COMMENT ON FUNCTION begin_record_anew IS
-    'Sets a record aside because it is about another receiver, other rows or other keys. Its rows can still be found.';
+    'Retires a ledger because it is about another receiver, other rows or other keys. Its rows can still be found.';
 REVOKE ALL ON FUNCTION begin_record_anew FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION take_over_record(known row_records) RETURNS void LANGUAGE plpgsql AS $$
@@ -10486,8 +10522,8 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION take_over_record IS
-    'Gives a new destination the record of the one whose place it takes. If their keys differ, a person must skip the '
-    'rows that have left.';
+    'Gives a new destination the ledger of the one whose place it takes. If their keys differ, a person must skip the '
+    'rows that were sent.';
 REVOKE ALL ON FUNCTION take_over_record FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION answer_question(destination uuid, asked text, is_yes boolean, person text, why text) RETURNS boolean
@@ -10541,7 +10577,7 @@ BEGIN
     RETURN true;
 END $$;
 COMMENT ON FUNCTION answer_question IS
-    'Records a person''s answer. Yes always means that what has left before still counts. False if that question is '
+    'Records a person''s answer. Yes always means that what was sent before still counts. False if that question is '
     'not the open one.';
 REVOKE ALL ON FUNCTION answer_question FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION answer_question TO waybill_api;
@@ -10593,7 +10629,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
           WHEN 'other_source'
               THEN its.sources && own.sources
                   AND own.question_about <> ALL (its.sources)
-                  AND own.sources[1] LIKE 'the database %'
+                  AND own.sources[1] <> 'renamed_query'
           WHEN 'other_key_type'
               THEN (its.row_key, its.key_type) = (own.row_key, own.key_type)
                   AND (its.question, its.question_about) = (own.question, own.question_about)
@@ -11123,7 +11159,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     FROM standing_of_rows(keys)
     LEFT JOIN LATERAL (SELECT why FROM row_debts WHERE key = keys[place] AND carried_by IS NULL LIMIT 1) AS debt ON true
 $$;
-COMMENT ON FUNCTION look_up_rows IS 'How each of these rows stands, in their order.';
+COMMENT ON FUNCTION look_up_rows IS 'The status of each of these rows, in their order.';
 REVOKE ALL ON FUNCTION look_up_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION look_up_rows TO waybill_api;
 
@@ -12011,6 +12047,18 @@ COMMENT ON FUNCTION leave_out_run IS
 REVOKE ALL ON FUNCTION leave_out_run FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION leave_out_run TO waybill_recovery;
 
+CREATE OR REPLACE FUNCTION flag_open_periods(destination uuid) RETURNS void LANGUAGE sql
+BEGIN ATOMIC
+    UPDATE schedules
+    SET problem = CASE WHEN problem IS NULL THEN 'open_period' END
+    WHERE destination_id = destination
+      AND (problem IS NOT NULL)
+          <> EXISTS (SELECT FROM open_periods WHERE chain = schedules.chain AND closed_at IS NULL);
+END;
+COMMENT ON FUNCTION flag_open_periods IS
+    'Sets or clears schedules.problem, by which a schedule appears among the things that wait for a person.';
+REVOKE ALL ON FUNCTION flag_open_periods FROM PUBLIC;
+
 CREATE OR REPLACE FUNCTION close_period(period bigint, person text, job uuid, key text, parameters jsonb) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -12688,7 +12736,7 @@ CREATE OR REPLACE FUNCTION may_take_effect(
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     in_force public.destination_versions;
-    -- This host's version, if it is on record.
+    -- This host's version, if it is stored.
     known public.destination_versions;
     own CONSTANT text := public.revision_of(own_revision, own_digest);
     -- The revisions that this host's directory was last seen with.
@@ -12913,7 +12961,7 @@ COMMENT ON FUNCTION record_served_version IS
 REVOKE ALL ON FUNCTION record_served_version FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION record_served_version TO waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION withdraw_served_versions(own_host text, withdrawn uuid[]) RETURNS void
+CREATE OR REPLACE FUNCTION withdraw_served_versions(own_host text, withdrawn uuid[], reason text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     destination uuid;
@@ -12923,15 +12971,27 @@ BEGIN
         WHERE host_id = own_host AND destination_id = ANY (withdrawn)
         RETURNING destination_id
     LOOP
-        PERFORM audit_version(
-            own_host, destination, 'destination.withdraw',
-            'this host no longer has a bundle that serves the destination'
-        );
+        PERFORM audit_version(own_host, destination, 'destination.withdraw', reason);
     END LOOP;
 END $$;
 COMMENT ON FUNCTION withdraw_served_versions IS 'Records that a running host no longer serves these destinations.';
 REVOKE ALL ON FUNCTION withdraw_served_versions FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION withdraw_served_versions TO waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION follow_rules() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    -- The backup may be older than the rule, so a counter that appears in recovery mode is not known either.
+    INSERT INTO serial_numbers (destination_id, known_system, known_timeline)
+    SELECT NEW.id, CASE WHEN may_have_forgotten_rules(NEW.id) THEN 0 ELSE system END, timeline FROM database_history()
+    WHERE NEW.rules ? 'serial' ON CONFLICT DO NOTHING;
+    PERFORM follow_schedules(NEW.id, NEW.rules -> 'schedules');
+    IF OLD.rules ? 'in_order' AND NOT NEW.rules ? 'in_order' THEN
+        PERFORM wake_next(NEW.id);
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION follow_rules IS 'Keeps a row for each schedule and counter that a destination''s rules have.';
 
 CREATE OR REPLACE FUNCTION announce_contradiction(job uuid, why text, is_refusal boolean DEFAULT false) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -13627,6 +13687,14 @@ COMMENT ON FUNCTION open_attempts IS
     'publish fence (or may have, in a database that lost commits) and neither a refusal nor the removal of their '
     'temporary file is confirmed.';
 
+CREATE OR REPLACE FUNCTION former_record(known row_records, source text) RETURNS integer LANGUAGE sql STABLE
+    RETURN (SELECT max(id) FROM row_records
+            WHERE destination_id = (known).destination_id AND former_query = (known).query AND row_key = (known).row_key
+              AND receiver = receiver_in_force(destination_id) AND (source IS NULL OR source = ANY (sources)));
+COMMENT ON FUNCTION former_record IS
+    'The ledger that a query had when it last delivered to the present receiver, from this source if one is named.';
+REVOKE ALL ON FUNCTION former_record FROM PUBLIC;
+
 CREATE OR REPLACE VIEW awaited_statements AS
 SELECT 'standing_order_held'::text AS kind, id AS destination_id, NULL::uuid AS job_id,
        'standing order'::text AS subject
@@ -13656,8 +13724,8 @@ WHERE why IN ('restored', 'earlier_files')
       )
   );
 COMMENT ON VIEW awaited_statements IS
-    'Standing orders that must be given again after a restore, files that block a destination until they are adopted '
-    'or removed, and records of rows that a person must confirm. Its columns are those of the view waiting_for_people.';
+    'Automatic retries that must be ordered again after a restore, files that block a destination until they are '
+    'adopted or removed, and ledgers that a person must confirm. Its columns are those of the view waiting_for_people.';
 GRANT SELECT ON awaited_statements TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -13705,7 +13773,7 @@ COMMENT ON FUNCTION row_verdicts IS
 CREATE OR REPLACE VIEW open_concerns AS
 SELECT kind, destination_id, job_id, subject, NULL::text AS why, NULL::uuid AS answer_id
 FROM (TABLE waiting_for_people UNION ALL TABLE awaited_statements UNION ALL TABLE unclear_answers) AS concern
--- What a standing order is about to replace needs no person.
+-- What an automatic retry is about to replace needs no person.
 WHERE (
     kind <> 'order_blocked'
     OR NOT EXISTS (
@@ -13743,15 +13811,12 @@ FROM long_name_waits
 UNION ALL
 SELECT kind, destination_id, job_id, subject,
        (
-           SELECT coalesce(
-               problem,
-               'it has ' || notices || CASE
-                   WHEN EXISTS (
-                       SELECT FROM answer_parts AS part WHERE part.answer_id = answers.id AND part.job_id IS NULL
-                   ) THEN ', and a part that is tied to no job and may be a refusal'
-                   ELSE ''
-               END
-           )
+           SELECT CASE
+               WHEN problem IS NOT NULL THEN problem
+               WHEN EXISTS (SELECT FROM answer_parts AS part WHERE part.answer_id = answers.id AND part.job_id IS NULL)
+                   THEN 'notices_and_unmatched_part:' || notices
+               ELSE 'notices:' || notices
+           END
            FROM answers
            WHERE id = answer_id
        ),

@@ -1,7 +1,7 @@
 -- An API's id belongs to one job.
 -- A delivered job awaits its result until that is stored, or a person is told why it is not.
 
-CREATE FUNCTION keep_reply_fields(of_job uuid, attempt uuid, kept jsonb) RETURNS text
+CREATE FUNCTION keep_reply_fields(of_job uuid, attempt uuid, kept jsonb) RETURNS text[]
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     job export_jobs;
@@ -29,19 +29,20 @@ BEGIN
     EXCEPTION WHEN unique_violation THEN
         RETURN coalesce(
             (
-                SELECT format('the %s %s already belongs to the job %s', other.name, other.value, other.job_id)
+                SELECT ARRAY[other.name, other.value, other.job_id::text]
                 FROM jsonb_each_text(kept -> 'fields') AS own
                 JOIN reply_fields AS other ON (other.value, other.name, other.id_at) = (own.value, own.key, place)
                 WHERE other.job_id <> of_job
                 LIMIT 1
             ),
-            'its id already belongs to another job'
+            '{}'
         );
     END;
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION keep_reply_fields IS
-    'Records the fields of a reply. If an id among them is another job''s, it records none and says so.';
+    'Records the fields of a reply. If an id among them is another job''s, it records none, and returns the field, the '
+    'id and that job, or an empty array if that job is gone.';
 REVOKE ALL ON FUNCTION keep_reply_fields FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION keep_reply_fields TO waybill_worker;
 
@@ -99,7 +100,7 @@ BEGIN
             DELETE FROM awaited_results WHERE job_id = job.id;
             CONTINUE;
         END IF;
-        -- This comes before the request, so that a job at which the API fails does not stand before the others again.
+        -- This comes before the request, so that a job at which the API fails does not go before the others again.
         UPDATE awaited_results
         SET next_at = round_began + greatest(pause, least((round_began - since) / 10, '1 hour'))
         WHERE job_id = job.id;

@@ -5,7 +5,7 @@ CREATE FUNCTION claim_answer_folder(
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    -- During a hold, the database may lack the job that an answer is about.
+    -- In recovery mode, the database may lack the job that an answer is about.
     IF installation_is_held() THEN
         RETURN;
     END IF;
@@ -123,7 +123,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION pass_over_old_answers IS
     'At a reader''s first listing, records the files that cannot be about a delivery of ours, so that they are never '
-    'fetched. Returns when the first job that left was created.';
+    'fetched. Returns when the first job that was sent was created.';
 REVOKE ALL ON FUNCTION pass_over_old_answers FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION pass_over_old_answers TO waybill_worker;
 
@@ -346,12 +346,9 @@ COMMENT ON FUNCTION finish_reading IS 'Ends a reading, so that its findings coun
 REVOKE ALL ON FUNCTION finish_reading FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION finish_reading TO waybill_worker;
 
-CREATE FUNCTION retire_incomplete_answer(incomplete uuid, whole uuid) RETURNS void
+CREATE FUNCTION retire_incomplete_answer(incomplete uuid, whole uuid, reason text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT dismiss_answer(
-        earlier.tenant_id, earlier.id, 'Waybill',
-        'The partner was still writing it, and the whole file has been read since.'
-    )
+    SELECT dismiss_answer(earlier.tenant_id, earlier.id, 'Waybill', reason)
     FROM answers AS earlier
     JOIN answers AS later USING (destination_id, name)
     WHERE earlier.id = incomplete

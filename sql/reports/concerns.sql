@@ -3,7 +3,7 @@
 CREATE VIEW open_concerns AS
 SELECT kind, destination_id, job_id, subject, NULL::text AS why, NULL::uuid AS answer_id
 FROM (TABLE waiting_for_people UNION ALL TABLE awaited_statements UNION ALL TABLE unclear_answers) AS concern
--- What a standing order is about to replace needs no person.
+-- What an automatic retry is about to replace needs no person.
 WHERE (
     kind <> 'order_blocked'
     OR NOT EXISTS (
@@ -41,15 +41,12 @@ FROM long_name_waits
 UNION ALL
 SELECT kind, destination_id, job_id, subject,
        (
-           SELECT coalesce(
-               problem,
-               'it has ' || notices || CASE
-                   WHEN EXISTS (
-                       SELECT FROM answer_parts AS part WHERE part.answer_id = answers.id AND part.job_id IS NULL
-                   ) THEN ', and a part that is tied to no job and may be a refusal'
-                   ELSE ''
-               END
-           )
+           SELECT CASE
+               WHEN problem IS NOT NULL THEN problem
+               WHEN EXISTS (SELECT FROM answer_parts AS part WHERE part.answer_id = answers.id AND part.job_id IS NULL)
+                   THEN 'notices_and_unmatched_part:' || notices
+               ELSE 'notices:' || notices
+           END
            FROM answers
            WHERE id = answer_id
        ),
@@ -234,8 +231,8 @@ WHERE why IN ('restored', 'earlier_files')
       )
   );
 COMMENT ON VIEW awaited_statements IS
-    'Standing orders that must be given again after a restore, files that block a destination until they are adopted '
-    'or removed, and records of rows that a person must confirm. Its columns are those of the view waiting_for_people.';
+    'Automatic retries that must be ordered again after a restore, files that block a destination until they are '
+    'adopted or removed, and ledgers that a person must confirm. Its columns are those of the view waiting_for_people.';
 GRANT SELECT ON awaited_statements TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 

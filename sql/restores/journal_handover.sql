@@ -1,9 +1,9 @@
--- During a hold, each host hands in the lines of its journal that the database has forgotten.
+-- In recovery mode, each host hands in the lines of its journal that the database has forgotten.
 -- They count as evidence from then on.
 
 CREATE FUNCTION last_acceptance() RETURNS timestamptz LANGUAGE sql STABLE
     RETURN (SELECT coalesce(max(recorded_at), '-infinity') FROM accepted_losses WHERE job_id IS NULL);
-COMMENT ON FUNCTION last_acceptance IS 'A person has spoken of whatever was lost before this time.';
+COMMENT ON FUNCTION last_acceptance IS 'A person has accepted whatever was lost before this time.';
 
 CREATE FUNCTION present_journal(journal uuid, its_place text, its_end text) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -79,7 +79,7 @@ BEGIN
         END IF;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION hand_in_lines IS 'Stores lines of a journal during a hold.';
+COMMENT ON FUNCTION hand_in_lines IS 'Stores lines of a journal in recovery mode.';
 REVOKE ALL ON FUNCTION hand_in_lines FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION hand_in_lines TO waybill_corrector, waybill_worker;
 
@@ -137,7 +137,7 @@ COMMENT ON FUNCTION answers_about_forgotten_files IS
     'The answers that were fetched since the latest restore, and fit no delivery.';
 REVOKE ALL ON FUNCTION answers_about_forgotten_files FROM PUBLIC;
 
-CREATE FUNCTION unrecorded_deliveries(destination uuid) RETURNS text[]
+CREATE FUNCTION unrecorded_deliveries(destination uuid) RETURNS jsonb[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT ARRAY(
         SELECT DISTINCT called
@@ -151,7 +151,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                  )
              ) AS since (has_skipped),
              LATERAL (
-                 SELECT delivery_key
+                 SELECT to_jsonb(delivery_key)
                  FROM export_jobs AS job
                  WHERE NOT has_skipped
                    AND destination_id = destination
@@ -166,11 +166,11 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                        WHERE record_id = known.id AND built_at IS NOT NULL
                    )
                  UNION ALL
-                 SELECT format('the file that the answer %s is about', name)
+                 SELECT jsonb_build_object('file_of_answer', name)
                  FROM answers_about_forgotten_files(destination) AS name
                  WHERE NOT has_skipped
                  UNION ALL
-                 SELECT key
+                 SELECT to_jsonb(key)
                  FROM journaled_deliveries() AS one
                  WHERE NOT has_skipped
                    AND one.destination = known.destination_id

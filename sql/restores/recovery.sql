@@ -27,7 +27,7 @@ LANGUAGE sql STABLE AS $$
     FROM journals, database_history() AS here
     WHERE handed_in_under = here::text
        OR seen_at > backup - interval '30 days'
-           -- A journal that was missing at an earlier restore, and ever since, has been spoken of.
+           -- A journal that was missing at an earlier restore, and ever since, was accepted as lost.
            AND NOT EXISTS (
                SELECT FROM accepted_losses AS accepted
                WHERE job_id IS NULL
@@ -43,19 +43,21 @@ LANGUAGE sql STABLE AS $$
       AND coalesce(stopped_at, seen_at + interval '1 minute') > backup
 $$;
 COMMENT ON FUNCTION journals_since IS
-    'The hosts that may have published since the backup, and how their journals stand.';
+    'The hosts that may have published since the backup, and the status of their journals.';
 REVOKE ALL ON FUNCTION journals_since FROM PUBLIC;
 
-CREATE FUNCTION unjournaled_publishes() RETURNS SETOF text LANGUAGE sql STABLE AS $$
+CREATE FUNCTION unjournaled_publishes() RETURNS SETOF jsonb LANGUAGE sql STABLE AS $$
     SELECT DISTINCT called
     FROM (
         SELECT attempt_id, fenced_at,
-               coalesce((SELECT delivery_key FROM export_jobs WHERE id = job_id), 'the job ' || job_id), NULL::uuid,
-               NULL
+               coalesce(
+                   (SELECT to_jsonb(delivery_key) FROM export_jobs WHERE id = job_id), jsonb_build_object('job', job_id)
+               ),
+               NULL::uuid, NULL
         FROM forgotten_fences
         UNION ALL
         SELECT (earlier ->> 'attempt')::uuid, (earlier ->> 'at')::timestamptz,
-               format('%s (by the host %s)', earlier ->> 'key', earlier ->> 'by'),
+               jsonb_build_object('key_and_host', ARRAY[earlier ->> 'key', coalesce(earlier ->> 'by', '')]),
                (content #>> '{own,job,tenant_id}')::uuid, earlier ->> 'key'
         FROM journal_lines, jsonb_extract_path(content, 'earlier') AS earlier
         WHERE part = 'publish'
@@ -102,7 +104,7 @@ BEGIN
                 obstacles := obstacles || jsonb_build_object(line.attempt_id, SQLERRM);
             WHEN unique_violation OR foreign_key_violation THEN
                 obstacles := obstacles || jsonb_build_object(
-                    line.attempt_id, format('it does not fit the other jobs of its delivery (%s)', SQLERRM)
+                    line.attempt_id, jsonb_build_object('violated_constraint', SQLERRM)
                 );
         END;
     END LOOP;
@@ -125,8 +127,8 @@ BEGIN
     RETURN obstacles;
 END $$;
 COMMENT ON FUNCTION return_deliveries IS
-    'Puts the publishes and write-offs that were handed in on record, and says for each attempt that stays out why it '
-    'does.';
+    'Restores the publishes and write-offs that were handed in, and returns the obstacle for each attempt that cannot '
+    'be restored.';
 REVOKE ALL ON FUNCTION return_deliveries FROM PUBLIC;
 
 CREATE FUNCTION trust_records(of_destinations uuid[]) RETURNS void LANGUAGE sql AS $$
@@ -136,7 +138,7 @@ CREATE FUNCTION trust_records(of_destinations uuid[]) RETURNS void LANGUAGE sql 
     WHERE destination_id = ANY (of_destinations);
     SELECT wake_job(id) FROM export_jobs WHERE destination_id = ANY (of_destinations) AND status = 'Queued';
 $$;
-COMMENT ON FUNCTION trust_records IS 'Ends the wait of records of rows that have got everything back.';
+COMMENT ON FUNCTION trust_records IS 'Ends the wait of the ledgers that are completely restored.';
 REVOKE ALL ON FUNCTION trust_records FROM PUBLIC;
 
 CREATE FUNCTION waited_before_restore(known_system bigint, known_timeline bigint) RETURNS boolean
@@ -146,7 +148,7 @@ LANGUAGE sql STABLE AS $$
         WHERE job_id IS NULL AND NOT (standing AND fences_intact) ORDER BY id DESC LIMIT 1), false)
 $$;
 COMMENT ON FUNCTION waited_before_restore IS
-    'True of a schedule, counter or record that still lacked its statement about an earlier restore when the backup '
+    'True of a schedule, counter or ledger that still lacked its statement about an earlier restore when the backup '
     'was made.';
 REVOKE ALL ON FUNCTION waited_before_restore FROM PUBLIC;
 
@@ -199,8 +201,8 @@ BEGIN
     RETURN answered;
 END $$;
 COMMENT ON FUNCTION end_hold_by_journals IS
-    'Accepts the loss, and lets schedules, counters and records of rows go on. It returns the destinations whose '
-    'answers are read first.';
+    'Accepts the loss, and resumes schedules, counters and ledgers. It returns the destinations whose answers are read '
+    'first.';
 REVOKE ALL ON FUNCTION end_hold_by_journals FROM PUBLIC;
 
 CREATE FUNCTION confirm_answered_records() RETURNS void LANGUAGE plpgsql AS $$
@@ -228,8 +230,8 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION confirm_answered_records IS
-    'After a recovery, lets a record of rows go on once the partner''s answers are read, unless one is about a file '
-    'that no journal had.';
+    'After a recovery, resumes a ledger once the partner''s answers are read, unless one is about a file that no '
+    'journal had.';
 REVOKE ALL ON FUNCTION confirm_answered_records FROM PUBLIC;
 
 CREATE FUNCTION lock_for_recovery() RETURNS void LANGUAGE plpgsql AS $$
@@ -267,8 +269,8 @@ BEGIN
     RETURN greatest(0, waiting - (SELECT count(*) FROM journaled_deliveries() WHERE NOT is_returned));
 END $$;
 COMMENT ON FUNCTION return_journaled IS
-    'Puts the publishes that were handed in on record, and counts them. Their keys, numbers, runs and rows then bind '
-    'a person''s statements.';
+    'Restores the publishes that were handed in, and counts them. Their keys, numbers, runs and rows then bind a '
+    'person''s statements.';
 REVOKE ALL ON FUNCTION return_journaled FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION return_journaled TO waybill_corrector;
 
@@ -319,7 +321,7 @@ BEGIN
                 'rows', content #> '{own,job,row_count}',
                 'published_at', fenced_at,
                 'status', (SELECT status FROM export_jobs WHERE id = line.job_id AND line.is_returned),
-                'obstacle', obstacles ->> attempt::text,
+                'obstacle', obstacles -> attempt::text,
                 'is_in_folder', (destination, file) IN (SELECT destination, name FROM listed)
             )
             FROM journaled
@@ -361,7 +363,7 @@ BEGIN
     RETURN plan || '{"ends_hold": false, "awaits_answers": []}';
 END $$;
 COMMENT ON FUNCTION recover_from_journals IS
-    'Puts the forgotten deliveries on record, ends the hold if nothing speaks against that, and describes both. A '
+    'Restores the forgotten deliveries, ends recovery mode if nothing speaks against that, and describes both. A '
     'caller who only wants the plan rolls back. listings has the files in the partners'' folders.';
 REVOKE ALL ON FUNCTION recover_from_journals FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION recover_from_journals TO waybill_corrector;

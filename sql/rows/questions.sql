@@ -1,4 +1,4 @@
--- A record rests on one receiver, one source and one spelling of keys.
+-- A ledger is valid for one receiver, one source and one spelling of keys.
 -- When one of them changes, a person says what that means.
 
 CREATE FUNCTION has_sent_rows(of_record integer) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -18,7 +18,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION has_sent_rows IS
-    'False while a record has no row that has left or is leaving, so that no change can make it wrong.';
+    'False while a ledger has no row that was sent or is being sent, so that no change can make it wrong.';
 REVOKE ALL ON FUNCTION has_sent_rows FROM PUBLIC;
 
 CREATE FUNCTION former_record(known row_records, source text) RETURNS integer LANGUAGE sql STABLE
@@ -26,7 +26,7 @@ CREATE FUNCTION former_record(known row_records, source text) RETURNS integer LA
             WHERE destination_id = (known).destination_id AND former_query = (known).query AND row_key = (known).row_key
               AND receiver = receiver_in_force(destination_id) AND (source IS NULL OR source = ANY (sources)));
 COMMENT ON FUNCTION former_record IS
-    'The record that a query had when it last delivered to the present receiver, from this source if one is named.';
+    'The ledger that a query had when it last delivered to the present receiver, from this source if one is named.';
 REVOKE ALL ON FUNCTION former_record FROM PUBLIC;
 
 CREATE FUNCTION record_returned_to(known row_records) RETURNS integer LANGUAGE plpgsql STABLE AS $$
@@ -37,7 +37,7 @@ BEGIN
     END;
 END $$;
 COMMENT ON FUNCTION record_returned_to IS
-    'The former record that goes on after either answer, because the change is a return to its receiver or source.';
+    'The former ledger that continues after either answer, because the change goes back to its receiver or source.';
 REVOKE ALL ON FUNCTION record_returned_to FROM PUBLIC;
 
 CREATE FUNCTION follow_receiver(own destination_versions, former destination_versions) RETURNS void
@@ -53,7 +53,7 @@ BEGIN
           receiver IS NULL
           OR (receiver <> own.receiver AND NOT has_sent_rows(id) AND former_record(known, NULL) IS NULL)
       );
-    -- A record from an earlier release learns its source from the next build, unless the query's address is edited
+    -- A ledger from an earlier release learns its source from the next build, unless the query's address is edited
     -- before that.
     UPDATE row_records SET sources = '{the database at its former address}'
     WHERE destination_id = own.destination_id AND sources = '{}' AND former.digest IS NOT NULL AND EXISTS (
@@ -61,7 +61,7 @@ BEGIN
         WHERE own.description -> key IS DISTINCT FROM former.description -> key);
     -- A query with a new name and new SQL may return other rows under the same keys. The next build asks.
     UPDATE row_records
-    SET sources = '{its rows under another name and with other SQL}'
+    SET sources = '{renamed_query}'
     WHERE destination_id = own.destination_id
       AND retired_at IS NULL
       AND NOT former.description ? format('queries.%s.sql', query)
@@ -116,7 +116,7 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION follow_receiver IS
-    'Gives new records the receiver in force, withdraws approvals for another one, and notices a destination that '
+    'Gives new ledgers the receiver in force, withdraws approvals for another one, and notices a destination that '
     'takes the place of another.';
 REVOKE ALL ON FUNCTION follow_receiver FROM PUBLIC;
 
@@ -131,7 +131,7 @@ BEGIN
     END;
 END $$;
 COMMENT ON FUNCTION question_about_source IS
-    'What a person must answer before a record takes rows from this source, with keys of this spelling.';
+    'What a person must answer before a ledger takes rows from this source, with keys of this spelling.';
 REVOKE ALL ON FUNCTION question_about_source FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION question_about_source TO waybill_worker;
 
@@ -201,7 +201,7 @@ BEGIN
     WHERE NOT FOUND;
 END $$;
 COMMENT ON FUNCTION begin_record_anew IS
-    'Sets a record aside because it is about another receiver, other rows or other keys. Its rows can still be found.';
+    'Retires a ledger because it is about another receiver, other rows or other keys. Its rows can still be found.';
 REVOKE ALL ON FUNCTION begin_record_anew FROM PUBLIC;
 
 CREATE FUNCTION take_over_record(known row_records) RETURNS void LANGUAGE plpgsql AS $$
@@ -229,8 +229,8 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION take_over_record IS
-    'Gives a new destination the record of the one whose place it takes. If their keys differ, a person must skip the '
-    'rows that have left.';
+    'Gives a new destination the ledger of the one whose place it takes. If their keys differ, a person must skip the '
+    'rows that were sent.';
 REVOKE ALL ON FUNCTION take_over_record FROM PUBLIC;
 
 CREATE FUNCTION answer_question(destination uuid, asked text, is_yes boolean, person text, why text) RETURNS boolean
@@ -284,7 +284,7 @@ BEGIN
     RETURN true;
 END $$;
 COMMENT ON FUNCTION answer_question IS
-    'Records a person''s answer. Yes always means that what has left before still counts. False if that question is '
+    'Records a person''s answer. Yes always means that what was sent before still counts. False if that question is '
     'not the open one.';
 REVOKE ALL ON FUNCTION answer_question FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION answer_question TO waybill_api;
@@ -336,7 +336,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
           WHEN 'other_source'
               THEN its.sources && own.sources
                   AND own.question_about <> ALL (its.sources)
-                  AND own.sources[1] LIKE 'the database %'
+                  AND own.sources[1] <> 'renamed_query'
           WHEN 'other_key_type'
               THEN (its.row_key, its.key_type) = (own.row_key, own.key_type)
                   AND (its.question, its.question_about) = (own.question, own.question_about)

@@ -215,7 +215,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     FROM standing_of_rows(keys)
     LEFT JOIN LATERAL (SELECT why FROM row_debts WHERE key = keys[place] AND carried_by IS NULL LIMIT 1) AS debt ON true
 $$;
-COMMENT ON FUNCTION look_up_rows IS 'How each of these rows stands, in their order.';
+COMMENT ON FUNCTION look_up_rows IS 'The status of each of these rows, in their order.';
 REVOKE ALL ON FUNCTION look_up_rows FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION look_up_rows TO waybill_api;
 
@@ -243,7 +243,7 @@ BEGIN
             AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person LIMIT 1)
       )
     UNION ALL
-    SELECT DISTINCT 'rows_to_follow', keyed.id, format('owed rows of the query "%s"', query), NULL::text, false
+    SELECT DISTINCT 'rows_to_follow', keyed.id, query, NULL::text, false
     FROM keyed
     JOIN row_records AS known ON destination_id = keyed.id AND retired_at IS NULL
     JOIN row_batches AS batch ON record_id = known.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
@@ -253,7 +253,7 @@ BEGIN
     FROM keyed JOIN row_records ON destination_id = keyed.id AND retired_at IS NULL
     WHERE enabled AND send = 'changes'
     UNION ALL
-    SELECT 'no_balance', id, 'its rows are not balanced', NULL, false
+    SELECT 'no_balance', id, 'ledger', NULL, false
     FROM keyed
     WHERE enabled AND NOT rules -> 'rows' ? 'balance_seconds'
     UNION ALL

@@ -3,7 +3,7 @@
 CREATE FUNCTION flag_open_periods(destination uuid) RETURNS void LANGUAGE sql
 BEGIN ATOMIC
     UPDATE schedules
-    SET problem = CASE WHEN problem IS NULL THEN 'a run got no job, and its period is open' END
+    SET problem = CASE WHEN problem IS NULL THEN 'open_period' END
     WHERE destination_id = destination
       AND (problem IS NOT NULL)
           <> EXISTS (SELECT FROM open_periods WHERE chain = schedules.chain AND closed_at IS NULL);

@@ -47,7 +47,7 @@ CREATE FUNCTION may_take_effect(
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     in_force public.destination_versions;
-    -- This host's version, if it is on record.
+    -- This host's version, if it is stored.
     known public.destination_versions;
     own CONSTANT text := public.revision_of(own_revision, own_digest);
     -- The revisions that this host's directory was last seen with.
@@ -272,7 +272,7 @@ COMMENT ON FUNCTION record_served_version IS
 REVOKE ALL ON FUNCTION record_served_version FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION record_served_version TO waybill_recovery, waybill_worker;
 
-CREATE FUNCTION withdraw_served_versions(own_host text, withdrawn uuid[]) RETURNS void
+CREATE FUNCTION withdraw_served_versions(own_host text, withdrawn uuid[], reason text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     destination uuid;
@@ -282,10 +282,7 @@ BEGIN
         WHERE host_id = own_host AND destination_id = ANY (withdrawn)
         RETURNING destination_id
     LOOP
-        PERFORM audit_version(
-            own_host, destination, 'destination.withdraw',
-            'this host no longer has a bundle that serves the destination'
-        );
+        PERFORM audit_version(own_host, destination, 'destination.withdraw', reason);
     END LOOP;
 END $$;
 COMMENT ON FUNCTION withdraw_served_versions IS 'Records that a running host no longer serves these destinations.';
@@ -295,7 +292,7 @@ GRANT EXECUTE ON FUNCTION withdraw_served_versions TO waybill_recovery, waybill_
 CREATE FUNCTION follow_rules() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    -- The backup may be older than the rule, so a counter that appears during a hold is not known either.
+    -- The backup may be older than the rule, so a counter that appears in recovery mode is not known either.
     INSERT INTO serial_numbers (destination_id, known_system, known_timeline)
     SELECT NEW.id, CASE WHEN may_have_forgotten_rules(NEW.id) THEN 0 ELSE system END, timeline FROM database_history()
     WHERE NEW.rules ? 'serial' ON CONFLICT DO NOTHING;

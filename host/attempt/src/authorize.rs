@@ -10,6 +10,7 @@ use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::facts::{FileFacts, Found};
 use waybill_rules::job::status::FailureReason;
 use waybill_rules::job::verdict::SendDecision;
+use waybill_rules::stored_text::NAME_IS_OURS;
 use waybill_spool::SpoolFile;
 
 use super::build_file::ReadyFile;
@@ -129,13 +130,16 @@ async fn check_final_name(
         SendDecision::GoOver | SendDecision::CannotTell => Ok(name_check),
         SendDecision::FinalNameOccupied => {
             untaken_file::wait_for_previous(context, record, &name_check.observation, &history, Some(expected)).await?;
+            let mut cause = name_check.cause();
             if location.reused {
                 // A person may adopt exactly this file, so its size and digest go on record.
                 let look =
                     Evidence::Observation(Receipt { look: Some(name_check.observation.clone()), ..Receipt::default() });
                 record.append(&look).await?;
+            } else if let Some(holder) = record.name_holder(location).await? {
+                cause = format!("{} {NAME_IS_OURS} {:?}. {cause}", reused_name::describe(&holder), location.last_part);
             }
-            Err(failed(FailureReason::FinalNameOccupied, name_check.cause()))
+            Err(failed(FailureReason::FinalNameOccupied, cause))
         }
         SendDecision::OriginalDelivered => Err(failed(FailureReason::OriginalDelivered, name_check.cause())),
     }
@@ -192,7 +196,7 @@ async fn authorize(
             let name = &prepared.expected.name;
             Err(failed(
                 FailureReason::FinalNameOccupied,
-                format!("{holder} already has the final name {name:?} on this server; nothing was sent"),
+                format!("{holder} {NAME_IS_OURS} {name:?} on this server; nothing was sent"),
             ))
         }
         Authorization::Moved => Err(failed(

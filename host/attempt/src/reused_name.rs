@@ -39,14 +39,7 @@ pub(super) async fn wait_if_taken_meanwhile<T>(
                         If a restore has forgotten a later delivery, `waybill job adopt` accepts its file.";
             failed(reason, format!("{cause} The name was last used by {}. {rule}", describe(&holder)))
         }
-        None if location.reused || !cause.contains("the host found") => failed(reason, cause),
-        None => match record.name_holder(location).await? {
-            Some(holder) => failed(
-                reason,
-                format!("{} already has the final name {:?}. {cause}", describe(&holder), location.last_part),
-            ),
-            None => failed(reason, cause),
-        },
+        None => failed(reason, cause),
     })
 }
 
@@ -56,7 +49,7 @@ fn wait(location: &FinalNameLocation, holder: &NameHolder) -> AttemptEnd {
     })
 }
 
-fn describe(holder: &NameHolder) -> String {
+pub(super) fn describe(holder: &NameHolder) -> String {
     holder.key.as_ref().map_or_else(
         || "another tenant's delivery".to_owned(),
         |key| format!("our delivery {key:?} (job {})", holder.job),

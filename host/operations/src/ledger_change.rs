@@ -12,6 +12,7 @@ pub(crate) async fn describe(pool: &Pool, destination: Uuid) -> Result<Option<St
 pub(crate) fn sentence(change: &LedgerChange) -> Option<String> {
     let query = &change.query;
     let (was, now) = (change.was.as_deref().unwrap_or_default(), change.now.as_deref().unwrap_or_default());
+    let was = if was == "renamed_query" { "its rows under another name and with other SQL" } else { was };
     let mut text = match change.wait {
         RowsWait::OtherReceiver => format!("The address was {was}, and is now {now}."),
         RowsWait::OtherSource => format!("The query {query} read {was}, and now reads {now}."),

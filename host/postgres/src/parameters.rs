@@ -8,6 +8,8 @@ pub enum AddressError {
     Form,
     #[error("its parameter `{name}` {why}")]
     Parameter { name: String, why: String },
+    #[error("its parameter `{name}` names a file that cannot be read: {error}")]
+    UnreadableFile { name: String, error: std::io::Error },
 }
 
 impl AddressError {

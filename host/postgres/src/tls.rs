@@ -105,6 +105,6 @@ fn in_home(name: &str) -> Option<String> {
 fn readable(parameter: &str, path: String) -> Result<String, AddressError> {
     match std::fs::File::open(&path) {
         Ok(_) => Ok(path),
-        Err(error) => Err(AddressError::parameter(parameter, format!("names a file that cannot be read: {error}"))),
+        Err(error) => Err(AddressError::UnreadableFile { name: parameter.to_owned(), error }),
     }
 }

@@ -24,6 +24,7 @@ pub mod schedule;
 pub mod schedule_warnings;
 pub mod shown;
 pub mod status;
+pub mod stored_text;
 pub mod text;
 pub mod verbs;
 pub mod zone;

@@ -106,12 +106,13 @@ mod tests {
             ("date+1:%s", "needs a time with an offset"),
             ("date:%B", "write the format"),
             ("period_start", "not a date"),
-            ("period_end", "needs the parameter period_end"),
             ("scope.x:3", "must name a parameter"),
             ("dates", "another kind"),
         ] {
             assert!(filled(written, "2026-02-30").unwrap_err().contains(why), "{written}");
         }
+        let missing = filled("period_end", "2026-02-30").unwrap_err();
+        assert_eq!(crate::stored_text::parse_unfilled_placeholder(&missing), Some("period_end"));
     }
 
     #[test]

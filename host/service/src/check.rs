@@ -59,7 +59,7 @@ fn database_fault(config: &Config, with_secrets: bool) -> Option<String> {
     let logins = [(HostRole::Worker, Role::Worker), (HostRole::Upkeep, Role::Recovery)];
     let login = logins.into_iter().find(|(role, _)| config.runs(*role)).map_or(Role::Api, |(_, login)| login);
     match waybill_postgres::parse(config.database.url.as_deref()?, Some(login.login())).err()? {
-        AddressError::Parameter { why, .. } if !with_secrets && why.contains("cannot be read") => None,
+        AddressError::UnreadableFile { .. } if !with_secrets => None,
         error => Some(format!("[database] url cannot be used: {error}")),
     }
 }

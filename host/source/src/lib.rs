@@ -43,6 +43,7 @@ pub use typed_rows::RowsFault;
 pub use uploaded::UploadedRows;
 use uuid::Uuid;
 use waybill_rules::job::remedy::Remedy;
+use waybill_rules::stored_text::{QUERY_REFUSED, missing_parameter};
 use waybill_spool::Spool;
 
 use crate::dialect::Drivers;
@@ -145,9 +146,7 @@ pub enum SourceError {
     NoTenant,
     #[error("the query has more than one statement; only one is allowed")]
     ManyStatements,
-    #[error(
-        "the query {query:?} needs the parameter :{parameter}, which neither the plugin nor the job's scope provides"
-    )]
+    #[error("{}", missing_parameter(query, parameter))]
     MissingParameter { query: String, parameter: String },
     #[error("the parameter :tenant of the query {query:?} is set by the host; a plugin cannot set it")]
     TenantIsBound { query: String },
@@ -168,7 +167,7 @@ pub enum SourceError {
         .within.as_secs()
     )]
     NotDescribed { query: String, within: Duration },
-    #[error("the database refused the query {query:?}: {why}")]
+    #[error("{QUERY_REFUSED} {query:?}: {why}")]
     Refused { query: String, why: String },
     #[error(
         "the column {column:?} of the query {query:?} has the type {of}, which is not supported; cast it to text in the query"

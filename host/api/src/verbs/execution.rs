@@ -32,6 +32,8 @@ pub struct Performed {
 pub(super) struct Execution {
     pub about: Performed,
     pub lines: Vec<String>,
+    /// The first line is the answer to a step, which says itself that a dry run has changed nothing.
+    pub has_heading: bool,
     outcome: String,
     dry_run: bool,
     steps_taken: u64,
@@ -54,7 +56,7 @@ impl Execution {
                 .with("plan", json!(plan)));
         }
         let about = Performed { plan, plan_code, created_jobs: Vec::new(), more: Fields::new() };
-        Ok(Self { about, lines, outcome: "DryRun".to_owned(), dry_run, steps_taken: 0 })
+        Ok(Self { about, lines, has_heading: false, outcome: "DryRun".to_owned(), dry_run, steps_taken: 0 })
     }
 
     pub fn steps(&self) -> Vec<Step> {
@@ -109,7 +111,7 @@ impl Execution {
 
     pub fn finish(mut self) -> Done<Performed> {
         self.lines.retain(|line| !line.is_empty());
-        if self.dry_run && !self.lines.first().is_some_and(|line| line.starts_with("Nothing was")) {
+        if self.dry_run && !self.has_heading {
             self.lines.insert(0, "Nothing was changed. This is the plan:".to_owned());
         }
         if let (true, jobs @ 1..) = (self.dry_run, self.about.plan.unblocked_jobs) {

@@ -102,6 +102,7 @@ impl GiveUp {
             } else if execution.has_one_step() && !sentence.is_empty() {
                 // The request says what the plan's line says, and adds what to watch out for.
                 execution.lines.splice(..1, [sentence]);
+                execution.has_heading = true;
             }
         }
         Ok(execution)

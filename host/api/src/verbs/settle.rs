@@ -82,6 +82,7 @@ impl Operation for Settle {
         if let Some(step) = execution.steps().first() {
             let sentence = execution.note(step, done)?;
             execution.lines.insert(0, sentence);
+            execution.has_heading = true;
         }
         Ok(execution.finish())
     }

@@ -7,6 +7,7 @@ use waybill_attempt::{AttemptEnd, FilePlan, ReleaseReason};
 use waybill_plugin::{BuiltDelivery, OutgoingFile};
 use waybill_rules::job::status::FailureReason;
 use waybill_rules::keeping::KeptFile;
+use waybill_rules::stored_text::SAME_CONTENT;
 use waybill_spool::{Spool, SpoolFile};
 use waybill_store::kept_files::{self, Keeping, KeptOutcome, StoredFile};
 use waybill_store::uploads;
@@ -85,10 +86,7 @@ impl JobRecord {
         if let Some(digest) = built.given
             && let Some(earlier) = kept_files::note_content(&self.pool, self.job, self.attempt, digest).await?
         {
-            reasons.push(format!(
-                "It has the same content as the delivery {} (job {}).",
-                earlier.delivery_key, earlier.job
-            ));
+            reasons.push(format!("It has {SAME_CONTENT} {} (job {}).", earlier.delivery_key, earlier.job));
         }
         Ok((!reasons.is_empty()).then(|| reasons.join(" ")))
     }

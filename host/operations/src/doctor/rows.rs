@@ -24,7 +24,7 @@ pub(super) const CONCERNS: [(&str, &str); 9] = [
     ),
     (
         "rows_backlog",
-        "New rows come at least as fast as `max_rows` lets them be sent. Raise it, or send files more often. The finding ends with the first file after which fewer rows are owed.",
+        "If `max_rows` limits each file, raise it, or send files more often. If exports are skipped as too small, check the query, or set `small = \"wait\"` in the contract and approve the next one. The finding ends with the first file after which the partner lacks less.",
     ),
     (
         "rows_limited",
@@ -44,6 +44,14 @@ pub(super) const CONCERNS: [(&str, &str); 9] = [
     ),
 ];
 
+fn finding(RowNote { check, destination_name, detail }: &RowNote) -> String {
+    match check.as_str() {
+        "rows_to_follow" => format!("{destination_name}: owed rows of the query \"{detail}\""),
+        "no_balance" => format!("{destination_name}: its rows are not balanced"),
+        _ => format!("{destination_name}: {detail}"),
+    }
+}
+
 pub(super) fn notes(found: &[RowNote]) -> Vec<Diagnosis> {
     [
         ("rows_to_follow", "These rows are owed, and go into the next file."),
@@ -52,6 +60,6 @@ pub(super) fn notes(found: &[RowNote]) -> Vec<Diagnosis> {
         ("deletions_unsent", "The partner keeps a row that is deleted, or that these queries no longer select. To tell them, keep returning the row with a column that marks it as deleted. Otherwise snooze this note."),
         ("no_balance", "A row that is entered later than the query's margin is missed in silence. Set `balance = \"90d\"` under [destination.rules], and a host looks for such rows each day."),
     ]
-    .map(|(check, advice)| note(check, found.iter().filter(|one| one.check == check).map(|one| one.finding.clone()), advice))
+    .map(|(check, advice)| note(check, found.iter().filter(|one| one.check == check).map(finding), advice))
     .into()
 }

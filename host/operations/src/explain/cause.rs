@@ -8,10 +8,11 @@ use waybill_rules::job::evidence::{Answer, Evidence, PublishForm};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_rules::job::verdict::{Conclusion, NotDeliveredProof, WhyUnknown};
+use waybill_rules::stored_text::{NAME_IS_OURS, PLUGIN_ERROR, quotes_a_reply};
 use waybill_store::AttemptEvent;
 
 use super::error_text;
-use super::evidence::{conclusion, conclusion_in_words, evidence, quotes_a_reply, text};
+use super::evidence::{conclusion, conclusion_in_words, evidence, text};
 use super::family::concludes;
 use super::partner_side::{AnswerKind, PartnerAnswer};
 use crate::words::{shortened, stopped};
@@ -19,14 +20,8 @@ use crate::words::{shortened, stopped};
 /// The most words that are quoted from a person, a partner or a server.
 const MOST_WORDS: usize = 20;
 
-/// What a recorded cause says if another of our deliveries has the name.
-const NAME_IS_OURS: &str = "already has the final name";
-
-/// The advice for such a job.
+/// The advice for a job whose name another of our deliveries has.
 pub(super) const GIVE_ANOTHER_NAME: &str = "Another of our deliveries has this name. Put {key} or a serial number into the name, and create a new job with the same parameters. Then give this one up.";
-
-/// What stands in place of a plugin's own words about a build.
-pub(crate) const PLUGIN_ERROR: &str = "The file could not be built, because a plugin reported an error.";
 
 /// Says why a job that is Failed, Rejected or `OutcomeUnknown` was not (surely) delivered, or what the partner has
 /// answered against a delivery. `None` for every other job. `events` are the job's own, oldest first.

@@ -3,18 +3,23 @@
 //! The record keeps each text as it was written, also by earlier releases, so the rewording happens when it is read. A text
 //! that this module does not recognize is shown unchanged.
 
+use waybill_rules::stored_text::{
+    IN_LINE, PLUGIN_FAILED, PLUGIN_TRAPPED, PLUGIN_VIOLATED, QUERY_FAILED, QUERY_REFUSED, parse_missing_parameter,
+    parse_unfilled_placeholder,
+};
+
 use crate::words::{sentence, shortened};
 
 /// The most words that a short sentence quotes from an error.
 const MOST_WORDS: usize = 28;
 /// What introduces a text that a plugin has written.
-const PLUGINS_WORDS: [&str; 3] = ["the plugin failed (", "the plugin trapped", "the plugin violated"];
+const PLUGINS_WORDS: [&str; 3] = [PLUGIN_FAILED, PLUGIN_TRAPPED, PLUGIN_VIOLATED];
 
 /// The whole error, without the frame that the host puts around a plugin's message.
 pub(super) fn in_full(recorded: &str) -> String {
     let text = plugins_message(recorded).unwrap_or_else(|| recorded.to_owned());
-    match text.split_once(" needs the parameter :").zip(missing_parameter(&text)) {
-        Some(((query, _), name)) => format!("the parameter {name} is missing: {query} needs it"),
+    match parse_missing_parameter(&text) {
+        Some((query, name)) => format!("the parameter {name} is missing: the query \"{query}\" needs it"),
         None => text,
     }
 }
@@ -36,30 +41,24 @@ pub(super) fn without_values(recorded: &str) -> Option<String> {
     }
     // A plugin passes the host's errors about queries on. Only the host's own part of such a text is kept.
     let text = plugins_message(recorded)?;
-    match missing_parameter(&text) {
+    match parse_missing_parameter(&text) {
         Some(_) => Some(in_short(recorded)),
-        None => query_failure(before(&text, ", in line ")),
+        None => query_failure(before(&text, IN_LINE)),
     }
 }
 
 /// The parameter that a query or a name needed and did not get, if that is the recorded error.
 pub(super) fn parameter_missing_in(recorded: &str) -> Option<String> {
     let text = plugins_message(recorded)?;
-    let of_name = || text.split_once("} needs the parameter ")?.1.split_once(", which the job's scope does not have");
-    missing_parameter(&text).or_else(|| Some(of_name()?.0)).map(str::to_owned)
-}
-
-fn missing_parameter(text: &str) -> Option<&str> {
-    let (query, rest) = text.strip_prefix("the query \"")?.split_once("\" needs the parameter :")?;
-    let (name, _) = rest.split_once(", which neither the plugin")?;
-    (!query.contains('"') && !name.contains(' ')).then_some(name)
+    let of_query = parse_missing_parameter(&text).map(|(_, name)| name);
+    of_query.or_else(|| parse_unfilled_placeholder(&text)).map(str::to_owned)
 }
 
 /// Rewords the error of a query that its database refused.
 fn query_failure(text: &str) -> Option<String> {
-    let (query, why) = text.strip_prefix("the database refused the query ")?.split_once(": ")?;
+    let (query, why) = text.strip_prefix(QUERY_REFUSED)?.trim_start().split_once(": ")?;
     Some(sentence(&match why.split_once(" (SQLSTATE ") {
-        Some(("it failed", code)) => format!("the query {query} failed with SQLSTATE {}", before(code, ")")),
+        Some((QUERY_FAILED, code)) => format!("the query {query} failed with SQLSTATE {}", before(code, ")")),
         Some((meaning, _)) => format!("the query {query} failed: {meaning}"),
         None => format!("the query {query} failed: {}", shortened(before(why, "; "), MOST_WORDS)),
     }))
@@ -67,7 +66,7 @@ fn query_failure(text: &str) -> Option<String> {
 
 /// The message in `the plugin failed (KIND): "MESSAGE"`.
 fn plugins_message(recorded: &str) -> Option<String> {
-    let (_, quoted) = recorded.strip_prefix("the plugin failed (")?.split_once("): \"")?;
+    let (_, quoted) = recorded.strip_prefix(PLUGIN_FAILED)?.split_once("): \"")?;
     let mut characters = quoted.strip_suffix('"').unwrap_or(quoted).chars().peekable();
     let mut message = String::new();
     while let Some(character) = characters.next() {

@@ -12,6 +12,7 @@ use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::EventKind;
 use waybill_rules::job::verdict::{Conclusion, WhyUnknown};
+use waybill_rules::stored_text::quotes_a_reply;
 use waybill_store::AttemptEvent;
 
 use super::error_text;
@@ -184,11 +185,6 @@ pub(super) fn answered(answer: &Answer) -> String {
         Answer::Unanswered { why } if quotes_a_reply(why) => format!("not confirmed ({})", bounded(why, WORDS)),
         Answer::Unanswered { why } => format!("not answered ({})", bounded(why, WORDS)),
     }
-}
-
-/// True if an API or a store did reply to a request that counts as unanswered, with a status that proves nothing.
-pub(super) fn quotes_a_reply(why: &str) -> bool {
-    why.contains(" got ") || why.contains(" answered ")
 }
 
 const fn form_name(form: PublishForm) -> &'static str {

@@ -53,7 +53,6 @@ mod verb_facts;
 use std::time::Duration;
 
 pub use brief::Recommendation;
-pub(crate) use cause::PLUGIN_ERROR;
 pub use cause::{cause, cause_without_values};
 pub(crate) use conditions::awaits_approval;
 pub(crate) use delivery::older_over_newer;

@@ -7,13 +7,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
+use waybill_rules::stored_text::PLUGIN_ERROR;
 use waybill_rules::zone::Zone;
 use waybill_store::owed::days::{self, Cause, DueFile, Plan};
 use waybill_store::{Pool, Timestamp};
 
 use super::states::{FileState, Tally, Verdict, general_cause};
 use crate::error::OperationError;
-use crate::explain::PLUGIN_ERROR;
 use crate::standing::{self, Standings};
 use crate::times::TypedRange;
 use crate::{jobs, words};

@@ -25,7 +25,7 @@ pub(crate) async fn read(
     Ok(all)
 }
 
-/// `None` if the subject is a name, which needs no wording.
+/// `None` if neither the subject nor the cause is a code.
 fn subject_and_cause(concern: &Concern) -> Option<(String, Option<String>)> {
     let recorded = concern.why.as_deref();
     let words = |subject: &str, why: Option<&str>| Some((subject.to_owned(), why.map(str::to_owned)));
@@ -45,6 +45,16 @@ fn subject_and_cause(concern: &Concern) -> Option<(String, Option<String>)> {
         ("rows_missed", query) => words(&format!("what a balance or release found in the query \"{query}\""), None),
         ("query_fails", "next_file") => words("its next file", recorded),
         ("rows_limited" | "source_behind", "last_build") => words("its last build", recorded),
+        (_, name) if concern.answer.is_some() => {
+            let why = match recorded?.split_once(':')? {
+                ("notices", notices) => format!("it has {notices}"),
+                ("notices_and_unmatched_part", notices) => {
+                    format!("it has {notices}, and a part that is tied to no job and may be a refusal")
+                }
+                _ => return None,
+            };
+            words(name, Some(&why))
+        }
         _ => None,
     }
 }

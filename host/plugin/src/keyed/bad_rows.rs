@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use waybill_rules::stored_text::is_about_a_setting;
 
 use super::offer::BadRow;
 use super::stream::Filtering;
@@ -121,7 +122,7 @@ impl<T, F: Future<Output = Result<T, CallError>>, B: Fn(VecDeque<Range<u64>>) ->
 /// False also if the builder calls one of its settings invalid, as it does for a template with an unknown name.
 fn may_be_a_row(error: &CallError) -> bool {
     match error {
-        CallError::Failed { kind: FailureKind::Invalid, text } => !text.starts_with("the setting "),
+        CallError::Failed { kind: FailureKind::Invalid, text } => !is_about_a_setting(text),
         other => matches!(other, CallError::Failed { .. } | CallError::Trapped { .. }),
     }
 }

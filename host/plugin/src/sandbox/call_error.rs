@@ -1,6 +1,7 @@
 //! The ways in which a call into a plugin can fail.
 
 use waybill_rules::job::remedy::Remedy;
+use waybill_rules::stored_text::{PLUGIN_FAILED, PLUGIN_TRAPPED, PLUGIN_VIOLATED};
 
 /// Why a call returned no result. Texts from the plugin are bounded in length.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -9,14 +10,14 @@ pub enum CallError {
     #[error("the call was stopped on request")]
     Stopped,
     /// The plugin returned a failure.
-    #[error("the plugin failed ({kind}): {text:?}")]
+    #[error("{PLUGIN_FAILED} ({kind}): {text:?}")]
     Failed {
         kind: FailureKind,
         /// The plugin's own message.
         text: String,
     },
     /// The plugin crashed.
-    #[error("the plugin trapped: {}", message.lines().next().unwrap_or_default())]
+    #[error("{PLUGIN_TRAPPED}: {}", message.lines().next().unwrap_or_default())]
     Trapped {
         /// The exception or panic, or else the trap. Further lines hold the stack trace, which only authors need.
         message: String,
@@ -26,7 +27,7 @@ pub enum CallError {
     #[error("the plugin exceeded its limit of {limit}: {detail}")]
     Limit { limit: LimitKind, detail: String },
     /// The plugin returned something that the plugin interface or the manifest does not allow.
-    #[error("the plugin violated the plugin interface: {what}")]
+    #[error("{PLUGIN_VIOLATED} the plugin interface: {what}")]
     Broke { what: String },
     /// The host could not do its part. The plugin is not at fault, however it reacted.
     #[error("the host could not serve the plugin: {what}")]
@@ -59,7 +60,7 @@ impl CallError {
     /// The message together with the stack trace of a trap, for the plugin's author.
     pub fn with_places(&self) -> String {
         match self {
-            Self::Trapped { message } => format!("the plugin trapped: {message}"),
+            Self::Trapped { message } => format!("{PLUGIN_TRAPPED}: {message}"),
             Self::Stopped
             | Self::Failed { .. }
             | Self::TimedOut { .. }

@@ -15,6 +15,7 @@ use crate::check::form::{choose_form, choose_form_in, missing_terms};
 use crate::check::proof::ServerProof;
 use crate::check::run::{ServerVisibility, TAKEN_BY_READING};
 use crate::error::Refusal;
+use crate::transport::server_facts::DIRECTORY_BANNER;
 
 /// Whether the server meets one term or need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -135,7 +136,7 @@ fn publish_finding(inputs: &FindingInputs<'_>, form: Option<PublishForm>) -> Fin
 
 fn publishing(inputs: &FindingInputs<'_>) -> Vec<Finding> {
     let FindingInputs { banner, proof, contract, .. } = inputs;
-    let form = choose_form_in(banner.starts_with("a directory"), proof, contract, false);
+    let form = choose_form_in(banner.starts_with(DIRECTORY_BANNER), proof, contract, false);
     let mut found = vec![publish_finding(inputs, form)];
     if confirms_links_without_effect(proof) {
         found.push(noted(

@@ -18,6 +18,9 @@ use crate::error::{Refusal, RemoteError};
 use crate::session::Session;
 use crate::transport::capabilities::Support;
 
+/// How [`TrialResult::seen`] begins if the server confirmed the request. Proofs are stored, so it must not change.
+const CONFIRMED: &str = "answered yes";
+
 /// Which requests a server was observed to carry out correctly.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerProof {
@@ -99,7 +102,7 @@ impl ServerProof {
 impl TrialResult {
     /// True if the server confirmed the request, whatever was observed afterwards.
     pub(crate) fn was_confirmed(&self) -> bool {
-        self.seen.starts_with("answered yes")
+        self.seen.starts_with(CONFIRMED)
     }
 
     pub(crate) fn refusal(&self) -> Option<Refusal> {
@@ -113,11 +116,11 @@ impl TrialResult {
 
     fn new(shown: bool, reply: &Result<(), RemoteError>, seen: impl Into<String>) -> Self {
         let (code, words) = match reply {
-            Ok(()) => (None, "yes".to_owned()),
-            Err(RemoteError::Refused { code, text }) => (*code, format!("no, {text:?}")),
-            Err(other) => (None, other.to_string()),
+            Ok(()) => (None, CONFIRMED.to_owned()),
+            Err(RemoteError::Refused { code, text }) => (*code, format!("answered no, {text:?}")),
+            Err(other) => (None, format!("answered {other}")),
         };
-        Self { shown, code, seen: format!("answered {words}; {}", seen.into()) }
+        Self { shown, code, seen: format!("{words}; {}", seen.into()) }
     }
 
     fn not_tried(why: &str) -> Self {

@@ -26,7 +26,7 @@ use crate::transport::new_file::NewFile;
 use crate::transport::open_session::{self, OpenSession, found};
 use crate::transport::readable::readable;
 use crate::transport::requests::{NameFilter, Transport};
-use crate::transport::server_facts::ServerFacts;
+use crate::transport::server_facts::{DIRECTORY_BANNER, ServerFacts};
 
 /// A session in a destination's directory.
 pub(super) type Session = OpenSession<DirectoryTransport>;
@@ -338,7 +338,7 @@ fn open(endpoint: &DirectoryEndpoint) -> Result<(RootDirectory, ServerFacts), Op
     };
     let statistics =
         fstatfs(root.directory()).map_err(|errno| OpenError::Transient(std::io::Error::from(errno).to_string()))?;
-    let banner = format!("a directory on {}", file_system(i128::from(statistics.f_type)));
+    let banner = format!("{DIRECTORY_BANNER} on {}", file_system(i128::from(statistics.f_type)));
     Ok((root, ServerFacts { banner, extensions: BTreeMap::new(), directory }))
 }
 

@@ -8,6 +8,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use waybill_rules::stored_text::ANSWERED;
+
 use super::account::FtpsAccount;
 use super::login::{Connection, log_in};
 use super::reply::Reply;
@@ -86,7 +88,7 @@ impl Client {
         }
         match reply.refusal(argument) {
             Some(kind) => RemoteError::refused(kind, reply.to_string()),
-            None => self.timer.state.fail_unknown(format!("the server answered {command} with {reply}")),
+            None => self.timer.state.fail_unknown(format!("the server {ANSWERED} {command} with {reply}")),
         }
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::time::{Instant, timeout};
+use waybill_rules::stored_text::ANSWERED;
 
 use super::client::{Client, DONE, before_the_change};
 use super::control::read_line;
@@ -69,9 +70,10 @@ impl Client {
                     "{reply} (while writing the content: the partner's disk or our quota may be full; ask the partner)"
                 ),
             ),
-            (None, Some(error)) => {
-                self.timer.state.fail_unknown(format!("the upload was cut ({error}), and the server answered {reply}"))
-            }
+            (None, Some(error)) => self
+                .timer
+                .state
+                .fail_unknown(format!("the upload was cut ({error}), and the server {ANSWERED} {reply}")),
             _ => self.failure("the upload", path, reply),
         }
     }
@@ -231,13 +233,13 @@ impl Client {
         if reply.code == 257 {
             return Ok(());
         }
-        Err(self.timer.state.fail_unknown(format!("the server answered the end of a transfer with {reply}")))
+        Err(self.timer.state.fail_unknown(format!("the server {ANSWERED} the end of a transfer with {reply}")))
     }
 
     /// Ends the session because a data connection failed. The server's reply often has the cause.
     async fn broken(&mut self, command: &str, error: &io::Error) -> RemoteError {
         let said = match timeout(self.timer.limits.goodbye, self.connection.control.reply()).await {
-            Ok(Ok(reply)) => format!(", and the server answered {reply}"),
+            Ok(Ok(reply)) => format!(", and the server {ANSWERED} {reply}"),
             Ok(Err(_)) | Err(_) => String::new(),
         };
         self.timer.state.fail_unknown(format!("the data connection of {command} failed ({error}){said}"))

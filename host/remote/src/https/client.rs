@@ -18,6 +18,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{self, AlertDescription, ClientConfig};
 use tokio_util::sync::CancellationToken;
+use waybill_rules::stored_text::ANSWERED;
 
 use super::account::{ApiAccount, Url};
 use crate::account::access::Proxy;
@@ -92,7 +93,7 @@ impl Client {
         self.wait.note(&response);
         if response.status().is_success() && sent.load(Ordering::Relaxed) < bytes {
             return Err(NoReply::Interrupted(format!(
-                "it answered {} before it had the whole request",
+                "it {ANSWERED} {} before it had the whole request",
                 response.status()
             )));
         }

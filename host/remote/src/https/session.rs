@@ -12,6 +12,7 @@ use async_trait::async_trait;
 use waybill_rules::api::{ApiTerms, DELIVERY, Meaning, OF_THE_DELIVERY, PartnerRoute, ReplyFields, fields_in_words};
 use waybill_rules::job::evidence_codes::{NO_ID_YET, NO_STATUS_ROUTE};
 use waybill_rules::job::facts::{Entry, Found, Sha256};
+use waybill_rules::stored_text::{ANSWERED, GOT};
 
 use super::account::{ApiAccount, Url};
 use super::client::{Client, NoReply};
@@ -213,7 +214,7 @@ impl Transport for Session {
                 _ if only_reads && inner.transport.client.wait.left().is_some() => {}
                 Ok(reply) if reply.status == 429 && outlasts_throttling => {}
                 Ok(reply) if reply.says_unavailable() || reply.status == 401 => {
-                    inner.connection.fail(format!("the API answered {}", reply.status_in_words()));
+                    inner.connection.fail(format!("the API {ANSWERED} {}", reply.status_in_words()));
                 }
                 Err(RemoteError::NotSent { why }) => inner.connection.fail(why.clone()),
                 Ok(_) | Err(_) => {}
@@ -239,7 +240,7 @@ impl Transport for Session {
             Meaning::Absent => Found::Absent,
             Meaning::Refused | Meaning::Nothing => Found::Unknown {
                 why: format!(
-                    "{} got {}, and that reply proves nothing by [api.status]",
+                    "{} {GOT} {}, and that reply proves nothing by [api.status]",
                     route.request,
                     reply.status_in_words()
                 ),

@@ -3,6 +3,8 @@
 //! Only a reply that guarantees that nothing was done is a refusal. After anything else the request may have taken
 //! effect: a server error (5xx), "slow down", silence, or a connection that broke after the request had begun.
 
+use waybill_rules::stored_text::ANSWERED;
+
 use crate::error::{Refusal, RemoteError};
 use crate::transport::dial::DialError;
 use crate::transport::readable::excerpt;
@@ -120,7 +122,7 @@ fn classify_reply(reply: &ErrorReply) -> RemoteError {
         // 409: another write of the same name was under way, and this one was not done. A missing bucket is no missing
         // object.
         (301 | 307 | 308 | 400 | 404 | 409 | 411 | 413 | 416, _) => Refusal::Other,
-        _ => return RemoteError::Unknown { why: format!("the store answered {reply}") },
+        _ => return RemoteError::Unknown { why: format!("the store {ANSWERED} {reply}") },
     };
     RemoteError::refused(kind, reply.to_string())
 }

@@ -9,6 +9,7 @@
 use std::time::Duration;
 
 use object_store::path::Path;
+use waybill_rules::stored_text::ANSWERED;
 
 use super::api::{Part, StoreApi, Upload};
 use super::failure::has_stalled;
@@ -137,7 +138,7 @@ fn never_joined(step: &str, error: RemoteError) -> RemoteError {
 fn failure_to_join(error: RemoteError) -> RemoteError {
     match (error.refusal(), error) {
         (Some(Refusal::Other | Refusal::Absent), RemoteError::Refused { text, .. }) => {
-            RemoteError::Unknown { why: format!("asked to join the parts, the store answered {text}") }
+            RemoteError::Unknown { why: format!("asked to join the parts, the store {ANSWERED} {text}") }
         }
         (_, error) => error,
     }

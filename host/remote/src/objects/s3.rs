@@ -10,6 +10,7 @@ use object_store::client::HttpRequest;
 use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore as _};
 use object_store::path::Path;
 use waybill_rules::job::facts::Sha256;
+use waybill_rules::stored_text::ANSWERED;
 use waybill_spool::FileHasher;
 
 use super::api::{Part, StoreApi, StoreKind, Upload, no_retries};
@@ -157,7 +158,7 @@ impl StoreApi for S3Api {
             return Ok(());
         }
         let said = ErrorReply::read(200, reply.as_bytes());
-        Err(RemoteError::Unknown { why: format!("the store did not confirm the object, and answered {said}") })
+        Err(RemoteError::Unknown { why: format!("the store did not confirm the object, and {ANSWERED} {said}") })
     }
 
     async fn abort_upload(&self, upload: Upload<'_>) -> Result<(), RemoteError> {

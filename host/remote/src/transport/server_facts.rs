@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use sha2::{Digest, Sha256 as Hasher};
 
+/// How the banner of a local directory begins. Banners are stored, so it must not change.
+pub(crate) const DIRECTORY_BANNER: &str = "a directory";
+
 /// What a server reported about itself when the session was opened.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct ServerFacts {

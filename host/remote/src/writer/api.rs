@@ -12,6 +12,7 @@ use tracing::{Instrument as _, info};
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::api::{ApiTerms, COMMIT, Meaning, PartnerRoute};
 use waybill_rules::job::evidence::{Acknowledged, Answer, Receipt};
+use waybill_rules::stored_text::GOT;
 
 use super::{Inner, SentFile, Writer};
 use crate::error::RemoteError;
@@ -259,11 +260,11 @@ fn answer(route: &PartnerRoute, reply: &ApiReply) -> Answer {
         }
         (Meaning::Absent | Meaning::Nothing, Some(field)) if route.delivered.contains(&reply.status) => {
             Answer::Unanswered {
-                why: format!("{request} got {status}, but its {field:?} is none of `delivered_values`"),
+                why: format!("{request} {GOT} {status}, but its {field:?} is none of `delivered_values`"),
             }
         }
         (Meaning::Absent | Meaning::Nothing, _) => {
-            Answer::Unanswered { why: format!("{request} got {status}, which proves nothing by [api.commit]") }
+            Answer::Unanswered { why: format!("{request} {GOT} {status}, which proves nothing by [api.commit]") }
         }
     }
 }

@@ -4,6 +4,7 @@ use std::sync::{MutexGuard, PoisonError};
 
 use waybill_rules::api::{ApiTerms, KeptFields, PartnerRoute, ReplyFields};
 use waybill_rules::job::facts::Found;
+use waybill_rules::stored_text::GOT;
 
 use super::{Inner, Writer};
 use crate::error::RemoteError;
@@ -38,7 +39,7 @@ impl Inner {
         route: &PartnerRoute,
         reply: &ApiReply,
     ) -> Result<(), String> {
-        let got = format!("{} got {}", route.request, reply.status_in_words());
+        let got = format!("{} {GOT} {}", route.request, reply.status_in_words());
         let fields = FieldReader::new(reply).kept(terms, route).map_err(|what| {
             let why = format!("{got}, but the reply {what}");
             if !reply.is_cut {

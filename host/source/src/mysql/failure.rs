@@ -1,5 +1,7 @@
 //! Classifies the errors of MySQL and MariaDB by whether the query, another attempt or a person can fix them.
 
+use waybill_rules::stored_text::{IN_LINE, QUERY_FAILED};
+
 use super::wire::WireError;
 use crate::SourceError;
 
@@ -41,7 +43,7 @@ pub(super) fn unprepared(query: &str, error: &WireError) -> SourceError {
                 ""
             };
             let (there, line) = place.rsplit_once(" at line ").unwrap_or((place, "1"));
-            format!("there is a syntax error, in line {line} at {there}{hint}")
+            format!("there is a syntax error{IN_LINE}{line} at {there}{hint}")
         }
         _ => error.to_string(),
     };
@@ -53,7 +55,7 @@ pub(super) fn broken_off(query: &str, row: u64, error: &WireError) -> SourceErro
     let why = match error {
         WireError::Server { code, state, .. } => format!(
             "{} (SQLSTATE {state}, error {code}); the message may contain data, so run the query in the database's own client to see it",
-            meaning(*code).unwrap_or("it failed")
+            meaning(*code).unwrap_or(QUERY_FAILED)
         ),
         _ => error.to_string(),
     };

@@ -4,6 +4,7 @@ use std::error::Error as _;
 
 use tokio_postgres::Error;
 use tokio_postgres::error::{DbError, ErrorPosition, SqlState};
+use waybill_rules::stored_text::{IN_LINE, QUERY_FAILED, SERVER_LOG};
 
 use crate::SourceError;
 
@@ -109,7 +110,7 @@ fn location(sql: &str, position: usize) -> String {
     let rest: String = sql.chars().skip(before).take_while(|character| *character != '\n').collect();
     let there: String = rest.chars().take(SHOWN).collect();
     let more = if rest.len() > there.len() { "…" } else { "" };
-    if there.trim().is_empty() { format!(", in line {line}") } else { format!(", in line {line} at {there:?}{more}") }
+    if there.trim().is_empty() { format!("{IN_LINE}{line}") } else { format!("{IN_LINE}{line} at {there:?}{more}") }
 }
 
 /// Classifies a failure while rows are being read.
@@ -143,7 +144,7 @@ fn without_values(code: &str) -> String {
         "57014" => "a statement timeout, or a request to cancel it",
         _ if code.starts_with("57P") => "the server ended the connection",
         _ if code.starts_with("53") => "the server ran out of memory, disk or another resource",
-        _ => "it failed",
+        _ => QUERY_FAILED,
     };
-    format!("{meaning} (SQLSTATE {code}); the message may contain data, so it is only in the database server's log")
+    format!("{meaning} (SQLSTATE {code}); the message may contain data, so it is only in the {SERVER_LOG}")
 }

@@ -36,7 +36,10 @@ pub async fn keep_fields(
         storable::document(serde_json::json!(kept)),
         worker
     );
-    run!(pool, "keep_reply_fields", query.fetch_one)
+    Ok(run!(pool, "keep_reply_fields", query.fetch_one)?.map(|clash| match clash.as_slice() {
+        [field, id, other] => format!("the {field} {id} already belongs to the job {other}"),
+        _ => "its id already belongs to another job".to_owned(),
+    }))
 }
 
 /// The fields that are known to belong to this job alone, if its commit may have been sent.

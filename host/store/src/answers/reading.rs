@@ -253,9 +253,10 @@ pub async fn shorter_answers(pool: &Pool, answer: Uuid) -> Result<Vec<ShorterAns
 pub async fn retire_incomplete(pool: &Pool, incomplete: Uuid, whole: Uuid) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::retire_incomplete_answer
-         SELECT FROM retire_incomplete_answer($1, $2)",
+         SELECT FROM retire_incomplete_answer($1, $2, $3)",
         incomplete,
-        whole
+        whole,
+        "The partner was still writing it, and the whole file has been read since."
     );
     run!(pool, "retire_incomplete_answer", query.execute).map(drop)
 }

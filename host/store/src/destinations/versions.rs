@@ -143,9 +143,10 @@ pub async fn record_served(pool: &Pool, host: &ServingHost, version: &ServedVers
 pub async fn withdraw(pool: &Pool, host: &ServingHost, destinations: &[Uuid]) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::withdraw_served_versions
-         SELECT FROM withdraw_served_versions($1, $2)",
+         SELECT FROM withdraw_served_versions($1, $2, $3)",
         host.id,
-        destinations
+        destinations,
+        "this host no longer has a bundle that serves the destination"
     );
     run!(pool, "withdraw_served_versions", query.execute).map(drop)
 }

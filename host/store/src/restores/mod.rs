@@ -7,6 +7,7 @@ pub mod accept_loss;
 pub mod close_held;
 pub mod database_state;
 pub mod declare_restore;
+pub mod finding;
 pub mod handover;
 pub mod hold;
 pub mod journal;

@@ -24,6 +24,7 @@ pub struct RestoreEvidence {
     pub hosts: Vec<HostJournal>,
     pub deliveries: Vec<ForgottenDelivery>,
     /// Publishes that are known to have happened, and that no journal has.
+    #[serde(deserialize_with = "super::finding::list")]
     pub unjournaled: Vec<String>,
     /// New files in the partners' folders that have names like ours, and that no journal has.
     pub unknown_files: Vec<String>,
@@ -77,6 +78,7 @@ pub struct ForgottenDelivery {
     /// The state in which its job returns to the record.
     pub status: Option<String>,
     /// Why it cannot return.
+    #[serde(deserialize_with = "super::finding::optional")]
     pub obstacle: Option<String>,
     /// The partner's folder has a file of this name.
     pub is_in_folder: bool,

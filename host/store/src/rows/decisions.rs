@@ -10,6 +10,7 @@ use waybill_rules::rows::RowsWait;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
+use crate::restores::finding::Finding;
 
 /// The value that `:delivered_until` would get now. `scope` is that of an [`AskedQuery`](super::AskedQuery).
 pub async fn next_start(pool: &Pool, record: i32, scope: &str) -> Result<OffsetDateTime, StoreError> {
@@ -131,10 +132,10 @@ pub async fn answer(
 pub async fn unrecorded_deliveries(pool: &Pool, destination: Uuid) -> Result<Vec<String>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::unrecorded_deliveries
-           SELECT unrecorded_deliveries($1) AS "answer!""#,
+           SELECT to_jsonb(unrecorded_deliveries($1)) AS "answer!: Json<Vec<Finding>>""#,
         destination
     );
-    run!(pool, "unrecorded_deliveries", query.fetch_one)
+    Ok(run!(pool, "unrecorded_deliveries", query.fetch_one)?.0.into_iter().map(Finding::into_words).collect())
 }
 
 /// What becomes of the rows of a delivery that is given up.

@@ -35,10 +35,10 @@ async fn two_accounts_are_two_name_spaces_unless_declared_shared() -> anyhow::Re
     };
     deliver("main", "acme", "a").says(0, &[]);
     deliver("second", "second", "a").says(0, &[]);
-    deliver("third", "third", "a").says(4, &["FinalNameOccupied"]);
+    deliver("third", "third", "a").says(4, &["its final name was already taken"]);
     // A shared name is stored as 0.1.0 stored all of them.
     deliver("third", "third", "b").says(0, &[]);
-    deliver("second", "second", "b").says(4, &["FinalNameOccupied"]);
+    deliver("second", "second", "b").says(4, &["its final name was already taken"]);
     assert_eq!((acme.publishes("a"), acme.publishes("b")), (2, 1));
     Ok(())
 }

@@ -9,6 +9,7 @@ mod recommendation;
 pub use recommendation::Recommendation;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{FailureReason, Status};
+use waybill_rules::stored_text::SERVER_LOG;
 use waybill_store::ComingLook;
 
 use super::alert::Alert;
@@ -207,7 +208,7 @@ fn reasons(record: &Record) -> Vec<String> {
         sending.map(|sending| sending.sentence("their", &record.zone, record.conditions.now)),
         cause(job, events),
         // The recorded text says so where the database's own message was withheld.
-        (events.last().and_then(|event| text(event, "/cause")).filter(|cause| cause.contains("database server's log")))
+        (events.last().and_then(|event| text(event, "/cause")).filter(|cause| cause.contains(SERVER_LOG)))
             .map(|_| "The log of that database has the details, which may quote a row.".to_owned()),
         partner.triggers.as_ref().map(|triggers| format!("That is the {}.", triggers.called())),
         partner.answer.as_ref().map(|answer| match answer.kind {

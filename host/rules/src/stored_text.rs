@@ -1,0 +1,56 @@
+//! The phrases by which a stored message is recognized later.
+//!
+//! Databases and journals of earlier releases have these messages without a code, so **no phrase here may change**. The writer
+//! and the reader of a message both take its phrase from here. A new decision needs a type or a code instead.
+
+/// Followed by `(KIND): "MESSAGE"`. Like the next two, it introduces a plugin's own text, which may quote a row.
+pub const PLUGIN_FAILED: &str = "the plugin failed";
+pub const PLUGIN_TRAPPED: &str = "the plugin trapped";
+pub const PLUGIN_VIOLATED: &str = "the plugin violated";
+/// The cause of a problem, in place of a plugin's own text about a build.
+pub const PLUGIN_ERROR: &str = "The file could not be built, because a plugin reported an error.";
+
+/// Followed by `"QUERY": WHY`.
+pub const QUERY_REFUSED: &str = "the database refused the query";
+/// The meaning of a SQLSTATE that Waybill has no description for.
+pub const QUERY_FAILED: &str = "it failed";
+/// Introduces a place in a query. What follows may quote a value.
+pub const IN_LINE: &str = ", in line ";
+/// Where to find a database's message that was left out.
+pub const SERVER_LOG: &str = "database server's log";
+
+/// Follows the delivery of ours that occupies a name.
+pub const NAME_IS_OURS: &str = "already has the final name";
+/// Why a file awaits an approval, followed by the earlier delivery.
+pub const SAME_CONTENT: &str = "the same content as the delivery";
+
+/// Between a server and its reply.
+pub const ANSWERED: &str = "answered";
+/// Between a request and its reply.
+pub const GOT: &str = "got";
+
+/// True if a server did reply to a request that counts as unanswered, with a status that proves nothing.
+pub fn quotes_a_reply(why: &str) -> bool {
+    [ANSWERED, GOT].iter().any(|verb| why.contains(&format!(" {verb} ")))
+}
+
+pub fn missing_parameter(query: &str, name: &str) -> String {
+    format!("the query {query:?} needs the parameter :{name}, which neither the plugin nor the job's scope provides")
+}
+
+/// The query and the parameter in a text of [`missing_parameter`].
+pub fn parse_missing_parameter(text: &str) -> Option<(&str, &str)> {
+    let (query, rest) = text.strip_prefix("the query \"")?.split_once("\" needs the parameter :")?;
+    let (name, _) = rest.split_once(", which neither the plugin")?;
+    (!query.contains('"') && !name.contains(' ')).then_some((query, name))
+}
+
+/// The parameter that a placeholder lacked. Built plugins have this text from [`crate::placeholders`].
+pub fn parse_unfilled_placeholder(text: &str) -> Option<&str> {
+    Some(text.split_once("} needs the parameter ")?.1.split_once(", which the job's scope does not have")?.0)
+}
+
+/// True if a plugin's message is about one of its settings. Built plugins have this text from their library.
+pub fn is_about_a_setting(text: &str) -> bool {
+    text.starts_with("the setting ")
+}
