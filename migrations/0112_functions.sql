@@ -7160,10 +7160,14 @@ BEGIN
         SELECT coalesce(jsonb_agg(jsonb_build_object(
             'query', query, 'since', since, 'is_found_by_balance', is_found_by_balance, 'scope', selected.scope,
             'skipped_since', (
-                SELECT min(began_at) FROM row_batches AS file
-                WHERE record_id = ledger AND id >= first_batch AND scope_digest = waiting.scope_digest
-                  AND id > coalesce(latest.batch, 0) AND rows_taken > 0
-                  AND (SELECT skip FROM small_exports WHERE job_id = file.job_id)),
+                SELECT began_at FROM row_batches AS file
+                WHERE record_id = ledger AND scope_digest = waiting.scope_digest AND rows_taken > 0
+                  -- The last skipped export still carries the rows that earlier ones owe.
+                  AND id >= least(first_batch, (SELECT min(id) FROM row_batches WHERE record_id = ledger AND has_debts))
+                  AND id > coalesce(latest.batch, 0)
+                  AND CASE WHEN (SELECT skip FROM small_exports WHERE job_id = file.job_id)
+                           THEN EXISTS (SELECT FROM rows_owed_by(file) WHERE NOT needs_person) END
+                ORDER BY id LIMIT 1),
             'has_job', EXISTS (
                 SELECT FROM export_jobs AS job
                 WHERE destination_id = destination AND status IN ('Queued', 'Running')

@@ -5,6 +5,7 @@ BEGIN
     RETURN (
         WITH waiting AS (
             SELECT known.id AS ledger, query, batch.scope_digest, batch.kind = 'balance' AS is_found_by_balance,
+                   min(batch.id) AS first_batch,
                    min(greatest(batch.began_at, batch.returned_at, seen.began_at, seen.returned_at,
                                 (SELECT max(recorded_at) FROM cancellation_requests
                                  WHERE tenant_id = job.tenant_id AND job_id = job.id))) AS since
@@ -27,6 +28,15 @@ BEGIN
             GROUP BY known.id, batch.scope_digest, is_found_by_balance)
         SELECT coalesce(jsonb_agg(jsonb_build_object(
             'query', query, 'since', since, 'is_found_by_balance', is_found_by_balance, 'scope', selected.scope,
+            'skipped_since', (
+                SELECT began_at FROM row_batches AS file
+                WHERE record_id = ledger AND scope_digest = waiting.scope_digest AND rows_taken > 0
+                  -- The last skipped export still carries the rows that earlier ones owe.
+                  AND id >= least(first_batch, (SELECT min(id) FROM row_batches WHERE record_id = ledger AND has_debts))
+                  AND id > coalesce(latest.batch, 0)
+                  AND CASE WHEN (SELECT skip FROM small_exports WHERE job_id = file.job_id)
+                           THEN EXISTS (SELECT FROM rows_owed_by(file) WHERE NOT needs_person) END
+                ORDER BY id LIMIT 1),
             'has_job', EXISTS (
                 SELECT FROM export_jobs AS job
                 WHERE destination_id = destination AND status IN ('Queued', 'Running')
@@ -34,7 +44,7 @@ BEGIN
                   AND NOT EXISTS (SELECT FROM jsonb_each_text(selected.scope) WHERE value <> job.scope ->> key)),
             'backlogs', coalesce(latest.backlogs, '{}'))), '[]')
         FROM waiting, LATERAL (
-            SELECT array_agg(job_id ORDER BY id DESC) AS jobs,
+            SELECT array_agg(job_id ORDER BY id DESC) AS jobs, max(id) FILTER (WHERE rows_taken > 0) AS batch,
                    array_agg(CASE WHEN rows_taken >= max_rows THEN rows_left ELSE 0 END ORDER BY id DESC) AS backlogs
             FROM (SELECT * FROM row_batches AS file
                   WHERE record_id = ledger AND scope_digest = waiting.scope_digest AND kind = 'file'
@@ -80,6 +90,21 @@ BEGIN
         ),
         'expected', (SELECT definition FROM expected_files WHERE destination_id = one.id),
         'owed', CASE WHEN rules ? 'rows' THEN rows_awaiting_file(id) ELSE '[]' END,
+        'skipped_since', CASE
+            WHEN contract ->> 'small' = 'skip' AND NOT EXISTS (
+                SELECT FROM row_records WHERE destination_id = one.id AND retired_at IS NULL AND send <> 'all'
+            ) THEN (
+                SELECT min(greatest(created_at, not_before))
+                FROM export_jobs AS job
+                WHERE destination_id = one.id
+                  AND status = 'Rejected'
+                  AND (SELECT skip AND size > 0 FROM small_exports WHERE job_id = job.id)
+                  AND created_at > (
+                      SELECT coalesce(max(created_at), '-infinity')
+                      FROM export_jobs WHERE destination_id = one.id AND status = 'Completed'
+                  )
+            )
+        END,
         'balance', (
             SELECT jsonb_build_object(
                 'why_incomplete', why_incomplete,

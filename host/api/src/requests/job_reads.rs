@@ -6,6 +6,7 @@ use serde_json::Value;
 use uuid::Uuid;
 use waybill_operations::explain::{Delivery, DeliveryReceipt, Line, Story};
 use waybill_operations::jobs::JobSummary;
+use waybill_operations::owed::states::Badge;
 use waybill_operations::{Action, JobRef, Message, OperationError, jobs, words};
 use waybill_rules::job::status::{Role, Status};
 use waybill_store::{self as store, Timestamp};
@@ -152,6 +153,9 @@ pub struct JobProgress {
     pub destination: Uuid,
     /// Such as `Running` or `Failed/NotDelivered`.
     pub state: String,
+    /// What people read for that state, such as `Sending` or `Closed`. Programs should use `state` and `delivery`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state_name: Option<String>,
     /// What is true of it now, and why.
     pub stands: String,
     /// Only a person's correction can still change this job's outcome. A replacement may still deliver its key.
@@ -201,10 +205,20 @@ impl Operation for JobEvents {
             || record.key_in_doubt()
             || wait.as_ref().is_some_and(|wait| wait.needs_a_person)
             || (status == Status::OutcomeUnknown && looks_have_ended);
+        let state = words::state(status, record.job.failure_reason);
+        // Clients poll this route, so the rest of the delivery is read only once the job has come to rest.
+        let summary = if status.is_terminal() || needs_a_person {
+            Some(Box::pin(jobs::show(&context.pool, job)).await?)
+        } else {
+            None
+        };
+        let badge =
+            summary.as_ref().filter(|one| one.state == state).map(Badge::of_job).or_else(|| Badge::of_status(&state));
         Ok(JobProgress {
             job,
             destination: record.job.destination,
-            state: words::state(status, record.job.failure_reason),
+            state,
+            state_name: badge.map(|badge| badge.word.to_owned()),
             stands: record.status(),
             settled: status.is_terminal() && status != Status::OutcomeUnknown,
             delivery: record.delivery(),

@@ -41,7 +41,9 @@ impl Operation for BalanceRows {
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let destination = with_queries(context, &self.destination).await?;
         let reach = self.back_seconds.map(|seconds| Duration::from_secs(seconds.into()));
-        let balanced = rows::balance(&context.pool, &destination, reach, time_for_query(context)).await?;
+        let mut balanced = rows::balance(&context.pool, &destination, reach, time_for_query(context)).await?;
+        balanced.has_keys_in_doubt =
+            waybill_operations::owed::conditions::has_keys_in_doubt(&context.pool, destination.id).await?;
         let outcome = if balanced.needs_person {
             "RowsOwed"
         } else if balanced.queries.iter().any(|one| !one.not_checked.is_empty()) {

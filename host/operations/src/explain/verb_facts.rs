@@ -55,6 +55,10 @@ impl Record {
             has_more,
             is_run: self.conditions.pieces.is_some(),
             has_refused_siblings: siblings.iter().any(|file| !file.rows.refused.is_empty()),
+            is_abandoned_with_refusals: set.is_some_and(|set| !set.is_member())
+                && self.withholds_rows()
+                && self.delivery().state == DeliveryState::NotDelivered
+                && self.state_with_rows() == Some(FileState::RowsRefused),
             is_retired: !is_enabled && crate::destinations::is_retired(pool, job.destination).await?,
             has_next_run: is_enabled
                 && terms.is_some_and(|terms| terms.rules.pointer("/schedules/0").is_some())

@@ -6,7 +6,7 @@ use uuid::Uuid;
 use waybill_rules::status::{Balance, DestinationFacts, OwedRows, PlannedRuns, RemovedSchedule, Violation};
 use waybill_store::health::Concern;
 use waybill_store::owed::conditions::{self, StoredFacts};
-use waybill_store::owed::findings::Acknowledgment;
+use waybill_store::owed::findings::{self, Acknowledgment};
 use waybill_store::schedules::ScheduleState;
 use waybill_store::{Pool, StoreError};
 
@@ -38,6 +38,14 @@ pub(crate) async fn concerns(
     Ok(all)
 }
 
+/// True if the status lists delivered rows of this destination whose keys may have been reused.
+pub async fn has_keys_in_doubt(pool: &Pool, destination: Uuid) -> Result<bool, StoreError> {
+    let Some(stored) = conditions::read(pool, None, Some(&[destination])).await?.pop() else { return Ok(false) };
+    let snoozed = findings::acknowledgments(pool).await?;
+    let doubt = facts(&stored, &[]).violations().into_iter().find(|one| matches!(one, Violation::KeysInDoubt(_)));
+    Ok(doubt.is_some_and(|one| !is_snoozed(&in_words(&stored, one), stored.tenant_name.as_deref(), &snoozed)))
+}
+
 fn facts(stored: &StoredFacts, own_schedules: &[ScheduleState]) -> DestinationFacts {
     let next_run = |state: &ScheduleState| state.position().coming_runs(&state.schedule).next();
     let planned = own_schedules.iter().filter(|state| !state.removed).map(|state| PlannedRuns {
@@ -55,6 +63,7 @@ fn facts(stored: &StoredFacts, own_schedules: &[ScheduleState]) -> DestinationFa
         query: rows.query.clone(),
         scope: rows.scope.clone(),
         since: rows.since.0,
+        skipped_since: rows.skipped_since.map(|since| since.0),
         is_found_by_balance: rows.is_found_by_balance,
         has_job: rows.has_job,
         expected_job: stored.expected.as_ref().and_then(|files| {
@@ -76,6 +85,7 @@ fn facts(stored: &StoredFacts, own_schedules: &[ScheduleState]) -> DestinationFa
         schedules: planned.collect(),
         removed_schedules: removed.collect(),
         owed: owed.collect(),
+        skipped_since: stored.skipped_since.map(|since| since.0),
         balance: stored.balance.as_ref().map(|last| match &last.why_incomplete {
             Some(why) => Balance::Incomplete(why.clone()),
             None if last.can_start => Balance::AwaitedSince(last.awaited_since.0),
@@ -100,6 +110,10 @@ fn in_words(stored: &StoredFacts, violation: Violation) -> Concern {
         }
         Violation::RowsWithoutJob { query } => ("rows_without_job", rows_of(query), None),
         Violation::BacklogGrows { query } => ("rows_backlog", rows_of(query), None),
+        Violation::SkippedAsTooSmall => {
+            let why = "An export was skipped as too small over a week ago, and the partner still lacks its data.";
+            ("rows_backlog", "skipped exports".to_owned(), Some(why.to_owned()))
+        }
         Violation::BalanceIncomplete { why } => ("balance_failed", "the balance".to_owned(), Some(why + &settings)),
         Violation::KeysInDoubt(since) => {
             let why = format!(

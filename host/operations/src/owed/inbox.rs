@@ -51,15 +51,15 @@ pub fn items<'a>(needs: &'a Attention, zone: &Zone, now: OffsetDateTime) -> Vec<
     items.extend(needs.problems.iter().map(|problem| of_problem(problem, zone, now)));
     for concern in &needs.concerns {
         let own = of_concern(concern, zone, now);
-        let job = concern.job.filter(|_| concern.answer.is_none());
         let is_approval = matches!(concern.kind.as_str(), "approval" | "small_export");
-        match items.iter_mut().find(|item| job.is_some() && item.about.job() == job) {
+        match items.iter_mut().find(|item| item.about.includes(concern)) {
             // The cause of a file that is still on its way already says what it waits for.
             Some(Item { about: About::File(problem), badge, .. })
                 if is_approval && matches!(problem.state, FileState::Overdue | FileState::Replacing) =>
             {
                 *badge = Badge::of_file(problem.state, true);
             }
+            Some(item) if item.why == own.why => {}
             Some(item) => item.why = format!("{} {}", item.why, own.why),
             None => items.push(own),
         }
@@ -80,6 +80,18 @@ impl About<'_> {
             Self::File(problem) => problem.job,
             Self::Concern(concern) => concern.job.filter(|_| concern.answer.is_none()),
             Self::Hosts | Self::Check(_) => None,
+        }
+    }
+
+    /// True if the concern belongs in this row. A failing query goes with a failed file, which it keeps from being built again.
+    fn includes(self, concern: &Concern) -> bool {
+        match self {
+            Self::File(problem) if concern.kind == "query_fails" => {
+                problem.state == FileState::Failed
+                    && problem.file.is_none()
+                    && problem.destination == concern.destination
+            }
+            _ => self.job().is_some_and(|job| About::Concern(concern).job() == Some(job)),
         }
     }
 

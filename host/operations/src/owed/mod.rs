@@ -1,7 +1,7 @@
 //! Whether partners have what they are owed: the files of a day, what needs a person, and the watcher that announces it.
 
 pub mod attention;
-pub(crate) mod conditions;
+pub mod conditions;
 pub mod day;
 pub mod dismiss;
 pub mod inbox;

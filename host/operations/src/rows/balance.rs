@@ -32,6 +32,9 @@ pub struct BalancedRows {
     pub owed: BTreeMap<WhyOwed, u64>,
     /// Some of them do not leave until a person acts.
     pub needs_person: bool,
+    /// The status lists delivered rows that have other values now, because their keys may have been reused.
+    #[serde(default)]
+    pub has_keys_in_doubt: bool,
 }
 
 impl BalancedRows {
@@ -52,6 +55,8 @@ impl BalancedRows {
         ];
         let mut lines = vec![self.counts_in_words()];
         lines.extend(self.queries.iter().flat_map(changed_amounts));
+        let doubt = "The changed rows need a person. `waybill doctor` says how to accept them.";
+        lines.extend(self.has_keys_in_doubt.then(|| doubt.to_owned()));
         lines.extend(row_words::owed(&self.owed));
         lines.extend(self.needs_person.then(|| "`waybill row owed` lists them.".to_owned()));
         lines
@@ -183,8 +188,13 @@ async fn run(
     });
     let found: Vec<_> = queries.iter().map(figures).collect();
     let changed = changed_rows(&queries, is_by_person);
-    let balanced =
-        BalancedRows { destination: id, queries, needs_person: owed.keys().any(|why| why.needs_person()), owed };
+    let balanced = BalancedRows {
+        destination: id,
+        queries,
+        needs_person: owed.keys().any(|why| why.needs_person()),
+        has_keys_in_doubt: false,
+        owed,
+    };
     stored::record(
         pool,
         id,

@@ -71,7 +71,7 @@ pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> 
         let advice = if is_unknown {
             "First settle whether the last file of its set has arrived."
         } else {
-            "Rows were refused in several files of this incomplete set, so they can only be sent again. Resume the partner, then retry each file."
+            "Rows were refused in several files of this incomplete set. To send them again, resume the partner and retry each file. To write them off, give up the whole set, and do so again once none of its unsent rows is owed."
         };
         story.recommended = Some(Recommendation::new(&record, advice, is_unknown.then_some(Action::Explain(ended))));
     }

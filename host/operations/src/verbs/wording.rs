@@ -120,7 +120,7 @@ pub const fn obstacle(why: Obstacle) -> &'static str {
             "Another file with these rows would need the same name, which is used up. Tell the partner in another way, and write the rows off. If they accept a second file, add {key} to the name, and retry."
         }
         Obstacle::RefusedSiblings => {
-            "The partner has also refused rows in other files of this set. Retry those files first, or give up the whole set."
+            "The partner has also refused rows in other files of this set. Retry those files first, or give up the whole set. If it is incomplete, that decides about its unsent rows first, and about the refused ones once no other is owed."
         }
         Obstacle::RowsUndecided => "Say with --rows whether the rows of its pieces are owed, written-off or held.",
         Obstacle::AlreadyRecorded => "That is recorded already.",

@@ -16,6 +16,8 @@ const GRACE: Duration = Duration::HOUR;
 const LONGEST_WAIT_FOR_A_JOB: Duration = Duration::days(2);
 /// The same for rows that a balance has found. Most of those are just new, and jobs may come weekly.
 const LONGEST_WAIT_AFTER_A_BALANCE: Duration = Duration::days(7);
+/// How long the contract may skip exports as too small, so that their rows can add up to a file.
+const LONGEST_TIME_SKIPPED: Duration = Duration::days(7);
 /// A balance runs daily, and may be a day late.
 const LONGEST_TIME_WITHOUT_BALANCE: Duration = Duration::days(2);
 
@@ -29,6 +31,8 @@ pub struct DestinationFacts {
     pub schedules: Vec<PlannedRuns>,
     pub removed_schedules: Vec<RemovedSchedule>,
     pub owed: Vec<OwedRows>,
+    /// Where no ledger knows the owed rows: when the first export after the last delivery was skipped as too small.
+    pub skipped_since: Option<OffsetDateTime>,
     /// `None` if no balance is configured, or if there is nothing to balance yet.
     pub balance: Option<Balance>,
     /// When a balance found that delivered rows have other values, so that their keys may have been reused.
@@ -67,6 +71,8 @@ pub struct OwedRows {
     pub scope: BTreeMap<String, String>,
     /// When they became owed, or a build last read them.
     pub since: OffsetDateTime,
+    /// When an export with these rows was first skipped as too small.
+    pub skipped_since: Option<OffsetDateTime>,
     pub is_found_by_balance: bool,
     /// A job with these parameters is due or running.
     pub has_job: bool,
@@ -106,6 +112,8 @@ pub enum Violation {
     BacklogGrows {
         query: String,
     },
+    /// No file has made up for an export that was skipped as too small.
+    SkippedAsTooSmall,
     BalanceIncomplete {
         why: String,
     },
@@ -130,8 +138,9 @@ impl DestinationFacts {
         all.extend(self.keys_doubted_at.map(Violation::KeysInDoubt));
         all.extend(self.due_while_disabled());
         let removed = self.removed_schedules.iter().filter_map(|one| self.of_removed_schedule(one));
-        let rows = self.owed.iter().filter_map(|rows| self.of_owed_rows(rows));
-        for violation in removed.chain(rows).chain(self.of_balance()) {
+        let rows =
+            self.owed.iter().filter_map(|rows| self.of_skipped(rows.skipped_since).or_else(|| self.of_owed_rows(rows)));
+        for violation in removed.chain(rows).chain(self.of_skipped(self.skipped_since)).chain(self.of_balance()) {
             if !all.contains(&violation) {
                 all.push(violation);
             }
@@ -152,6 +161,11 @@ impl DestinationFacts {
         let RemovedSchedule { name, first_missed_run, is_replaced } = removed.clone();
         (!is_replaced && self.is_overdue(first_missed_run))
             .then_some(Violation::ScheduleRemoved { name, first_missed_run })
+    }
+
+    fn of_skipped(&self, since: Option<OffsetDateTime>) -> Option<Violation> {
+        let violation = if self.is_enabled { Violation::SkippedAsTooSmall } else { Violation::DueWhileDisabled };
+        (self.now - since? > LONGEST_TIME_SKIPPED).then_some(violation)
     }
 
     fn of_owed_rows(&self, rows: &OwedRows) -> Option<Violation> {

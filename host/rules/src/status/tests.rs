@@ -18,6 +18,7 @@ fn owed(backlogs: &[u32]) -> OwedRows {
         query: query(),
         scope: country("de"),
         since: hour(0),
+        skipped_since: None,
         is_found_by_balance: false,
         has_job: false,
         expected_job: None,
@@ -37,6 +38,7 @@ fn idle(now: i64) -> DestinationFacts {
         schedules: Vec::new(),
         removed_schedules: Vec::new(),
         owed: Vec::new(),
+        skipped_since: None,
         balance: None,
         keys_doubted_at: None,
         is_retired: false,
@@ -84,6 +86,16 @@ fn rows_that_a_balance_found_have_a_week_and_those_with_a_job_are_on_their_way()
 }
 
 #[test]
+fn rows_may_be_skipped_as_too_small_for_a_week_however_often_a_job_reads_them() {
+    let at = |now| {
+        let rows = OwedRows { since: hour(now), skipped_since: Some(hour(0)), has_job: true, ..owed(&[]) };
+        DestinationFacts { owed: vec![rows; 2], ..idle(now) }.violations()
+    };
+    assert_eq!(at(168), []);
+    assert_eq!(at(169), [Violation::SkippedAsTooSmall]);
+}
+
+#[test]
 fn a_backlog_must_shrink_with_its_second_file() {
     let grows = |backlogs: &[u32]| !DestinationFacts { owed: vec![owed(backlogs)], ..idle(1) }.violations().is_empty();
     assert_eq!([grows(&[9]), grows(&[9, 0]), grows(&[0, 0]), grows(&[8, 9])], [false; 4]);
@@ -109,7 +121,8 @@ fn a_disabled_destination_is_one_item_and_only_once_something_is_due() {
 
 #[test]
 fn neither_time_nor_disabling_makes_a_destination_green() {
-    let changes: [fn(&mut DestinationFacts); 10] = [
+    let changes: [fn(&mut DestinationFacts); 11] = [
+        |facts| facts.skipped_since = Some(hour(0)),
         |facts| facts.is_enabled = false,
         |facts| facts.job_due_since = Some(hour(0)),
         |facts| facts.schedules.push(runs("de", -1, 24)),

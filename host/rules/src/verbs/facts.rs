@@ -17,6 +17,8 @@ pub struct Delivery {
     pub is_run: bool,
     /// If it is one file of a set: the partner has also refused rows in another.
     pub has_refused_siblings: bool,
+    /// It is an incomplete set that was given up, and rows that were refused in its delivered files still need a person.
+    pub is_abandoned_with_refusals: bool,
     pub is_retired: bool,
     /// A schedule is going to create a job whose query reaches back for owed rows.
     pub has_next_run: bool,
@@ -93,9 +95,15 @@ impl Delivery {
         self.files().map(|file| file.rows.refused.clone()).sum()
     }
 
+    /// True of an abandoned set whose unsent rows are all settled. Those come first, so that one decision never covers both kinds.
+    pub fn has_only_refusals_left(&self) -> bool {
+        self.is_abandoned_with_refusals && self.blocked_jobs.is_none() && self.named.at_stake().is_empty()
+    }
+
     /// The rows that giving up the named file or set decides about.
     pub fn at_stake(&self) -> Rows {
-        let is_about_refusals = !self.is_run && self.named.arrival == Arrival::Delivered;
+        let is_about_refusals =
+            (!self.is_run && self.named.arrival == Arrival::Delivered) || self.has_only_refusals_left();
         Some(self.refused())
             .filter(|rows| is_about_refusals && !rows.is_empty())
             .unwrap_or_else(|| self.named.at_stake())

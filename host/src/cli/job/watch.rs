@@ -14,6 +14,7 @@ use waybill_operations::Action;
 use waybill_operations::command_line::command;
 use waybill_operations::explain::DeliveryState;
 use waybill_rules::job::status::{Role, Status};
+use waybill_rules::status::delivery::DeliveryStatus;
 use waybill_store::answers::api_results::CommitReply;
 
 use crate::cli::arguments::{OneJob, duration};
@@ -122,7 +123,7 @@ impl Follower {
 
     /// Prints what one reading has found. Returns `None` if there is more to wait for.
     fn report(&mut self, progress: &JobProgress, is_time_up: bool) -> anyhow::Result<Option<Ended>> {
-        let JobProgress { job, delivery, state, .. } = progress;
+        let JobProgress { job, delivery, .. } = progress;
         let awaits_reply = progress.commit_reply == Some(CommitReply::BeingRead);
         let is_over = progress.settled && delivery.state.is_settled() && delivery.job == job.id;
         Ok(if !awaits_reply && (!self.print_news(progress, is_over)? || is_over) {
@@ -141,7 +142,7 @@ impl Follower {
             Some(Ended::Refused)
         } else if is_time_up {
             let watch = command(&Action::Watch(*job));
-            self.output.remark(&format!("The time is up. The job is {state}, and its delivery goes on: {watch}"))?;
+            self.output.remark(&format!("The time is up, and the delivery goes on: {watch}"))?;
             Some(Ended::TryAgain)
         } else {
             None
@@ -170,7 +171,12 @@ impl Follower {
             let document =
                 json!({ "kind": "Stands", "state": state, "settled": is_over, "text": status, "job": job.id });
             let receipt = progress.receipt.as_ref().filter(|_| is_quiet && is_over);
-            return self.output.follow(&document, || format!("{state}: {}", receipt.unwrap_or(status)));
+            let name = progress.state_name.as_ref().unwrap_or(state);
+            return self.output.follow(&document, || match receipt {
+                // A receipt begins with this name.
+                Some(receipt) if name == DeliveryStatus::Delivered.name() => receipt.clone(),
+                _ => format!("{name}: {}", receipt.unwrap_or(status)),
+            });
         }
         Ok(true)
     }

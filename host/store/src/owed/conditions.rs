@@ -26,6 +26,7 @@ pub struct StoredFacts {
     pub job_due_since: Option<Timestamp>,
     pub expected: Option<ExpectedFiles>,
     pub owed: Vec<WaitingRows>,
+    pub skipped_since: Option<Timestamp>,
     pub balance: Option<LastBalance>,
     /// When its present settings came into force.
     pub settings_since: Option<Timestamp>,
@@ -39,6 +40,7 @@ pub struct WaitingRows {
     pub query: String,
     pub scope: BTreeMap<String, String>,
     pub since: Timestamp,
+    pub skipped_since: Option<Timestamp>,
     pub is_found_by_balance: bool,
     pub has_job: bool,
     pub backlogs: Vec<u32>,

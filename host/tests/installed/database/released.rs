@@ -79,6 +79,24 @@ async fn an_upgrade_brings_back_the_failures_of_the_last_week_and_no_older_ones(
     Ok(())
 }
 
+#[tokio::test]
+async fn prb_02_an_upgrade_lists_a_file_that_was_settled_as_delivered_despite_a_recent_refusal() -> anyhow::Result<()> {
+    let dump = repository().join("tests/released/waybill-0.4.0.sql").display().to_string();
+    for (days_ago, is_listed) in [(29, true), (31, false)] {
+        let database = Database::empty("UTF8").await?;
+        let installation = Installation::on(&database)?;
+        // No command of this version leaves a refusal without its problem.
+        installation.ok(&format!(
+            "psql -q -v ON_ERROR_STOP=1 $DB -f {dump} -c \"DELETE FROM public.problems WHERE delivery_key = 'payments';
+                 UPDATE public.job_answers SET result = 'refused', raised_at = now() - interval '{days_ago} days'\"
+             waybill migrate --admin-url $DB"
+        ));
+        let status = installation.run("waybill status").stdout;
+        assert_eq!(status.contains("Disputed: pay"), is_listed, "{status}");
+    }
+    Ok(())
+}
+
 #[test]
 fn the_version_names_the_schema_and_is_none_that_was_released() -> anyhow::Result<()> {
     let migrations = std::fs::read_dir(repository().join("migrations"))?;

@@ -83,6 +83,9 @@ async fn a_query_that_cannot_run_is_reported_without_a_job_until_it_can() -> any
     let host = acme.serve(&["acme"]).await?;
     acme.until("waybill partner list", "query fails").await?;
     acme.run("waybill doctor").says(4, &["query_fails", "\"fee\" does not exist"]);
+    acme.run("waybill status").says(4, &["Query fails: acme"]);
+    acme.becomes(&acme.create("broken"), "Failed/BuildFailed").await?;
+    acme.run("waybill status").says(4, &["Failed: acme", "\"fee\" does not exist"]).omits(&["Query fails"]);
     sql(&acme, "ALTER TABLE source.payments ADD fee integer");
     acme.until("waybill partner list", "ready").await?;
 

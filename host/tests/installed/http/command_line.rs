@@ -36,7 +36,7 @@ async fn cli_01_commands_print_the_same_over_the_api() -> anyhow::Result<()> {
         assert!(direct.code != Some(1) && !direct.said.contains("Usage"), "{command}: {}", direct.said);
     }
     let remote = |command: &str| api_host.run(&format!("{} waybill {command}", api_host.admin.environment()));
-    remote("job create --destination acme --key c --wait --as mallory").says(0, &["Completed"]);
+    remote("job create --destination acme --key c --wait --as mallory").says(0, &["Delivered "]);
     remote("job watch c").says(0, &["rosa created the job"]);
     remote(&format!("job edit {queued} --version 1 --scope a=b")).says(0, &["version 2"]);
     remote(&format!("job replace {failed} --reason again")).says(0, &["Created"]);

@@ -47,7 +47,7 @@ async fn waiting_is_quiet_and_lists_and_the_audit_say_when_why_and_what_they_und
     let api_host = ApiHost::of(acme, "corrections = true").await?;
     let api = &api_host.admin;
     let wait = |more: &str| api_host.run(&format!("waybill job create --destination acme --wait --key {more}"));
-    let delivered = wait("sent --scope divisor=1 --not-before 2020-01-01Z").says(0, &["Completed", "has passed"]);
+    let delivered = wait("sent --scope divisor=1 --not-before 2020-01-01Z").says(0, &["Delivered ", "has passed"]);
     assert_eq!(delivered.stdout.lines().count(), 2, "{}", delivered.stdout);
     wait("broken --scope divisor=0").says(4, &["division by zero"]);
     wait("later --scope divisor=1 --not-before 2999-01-01Z --timeout 1s").says(5, &["The time is up"]);

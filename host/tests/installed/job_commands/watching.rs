@@ -49,7 +49,7 @@ async fn cli_01_an_interrupt_ends_the_watch_of_what_is_not_settled() -> anyhow::
     while !lines
         .next()
         .context("it ended")??
-        .starts_with("OutcomeUnknown: It is not known whether the file was delivered")
+        .starts_with("Outcome unknown: It is not known whether the file was delivered")
     {}
     assert!(Command::new("kill").args(["-INT", &watching.id().to_string()]).status()?.success());
     assert_eq!(watching.wait()?.code(), Some(5));

@@ -69,7 +69,7 @@ async fn the_contract_says_what_an_empty_or_small_export_means_and_neither_costs
     let acme = counting(&[KEEPS, "empty = 'skip'\nmin_rows = 3\nmin_percent = 50"], "serial = { first = 1 }").await?;
     let _host = acme.host().await?;
     acme.delivered("full --scope n=100").await?;
-    acme.run("waybill job create --destination acme --scope n=0 --wait").says(4, &["Rejected", "wants no file"]);
+    acme.run("waybill job create --destination acme --scope n=0 --wait").says(4, &["Closed: ", "wants no file"]);
     for (rows, why) in [(2, "at least 3. It waits"), (49, "50 % of the 100 that were delivered last. It waits")] {
         let job = acme.create(&format!("small{rows} --scope n={rows}"));
         acme.tells(&job, why).await?;

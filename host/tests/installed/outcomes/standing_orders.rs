@@ -45,7 +45,7 @@ async fn explain_and_wait_follow_the_key_before_and_after_its_replacement_and_af
     let _host = with_an_order(&acme).await?;
     acme.server.once(When::Before, Action::Write, Fault::Cut);
     let waiting = acme.start("exec waybill job create --destination acme --key a --wait")?;
-    waiting.logs("Failed/NotDelivered: ").await?;
+    waiting.logs("order 1 will replace it").await?;
     let original = latest(&acme, "a");
     advises_no_new_job(&acme, &original, &["order 1 will replace it", "has not been delivered yet", "job cancel"]);
     acme.run("waybill job list").says(0, &["awaits a"]);
@@ -61,7 +61,7 @@ async fn explain_and_wait_follow_the_key_before_and_after_its_replacement_and_af
     let second = replacement(&acme, "a").await?;
     advises_no_new_job(&acme, &original, &[&format!("job {second} is Queued, so the delivery goes on")]);
     acme.ok("waybill partner enable acme --reason now");
-    waiting.logs("Completed: ").await?;
+    waiting.logs("Delivered ").await?;
     waiting.wait();
     assert_eq!(acme.publishes("a"), 1);
 

@@ -153,7 +153,7 @@ async fn a_key_at_an_api_stands_for_one_tenant_and_one_content() -> anyhow::Resu
     };
 
     api.once(When::Before, IMPORT, Fault::Status(422));
-    assert!(create("day", "main", "ours").said.contains("Failed/NotDelivered"));
+    assert!(create("day", "main", "ours").said.contains("Failed: "));
     let second = create("day", "other", "theirs").said;
     assert!(second.contains("Another tenant has already used the delivery key \"day\""), "{second}");
     assert_eq!(api.commits("day").len(), 1);
@@ -164,7 +164,7 @@ async fn a_key_at_an_api_stands_for_one_tenant_and_one_content() -> anyhow::Resu
     let digest = Sha256(sha2::Sha256::digest(&sent.body).into()).to_string();
     assert_eq!(key_of(&sent), Some(format!("day-{digest:.12}").as_str()));
 
-    create("arrived", "main", "ours").says(0, &["Completed"]);
+    create("arrived", "main", "ours").says(0, &["Delivered "]);
     acme.ok("waybill job correct arrived --tenant main --from completed --to failed --reason mistaken --evidence call");
     acme.becomes(&replace("arrived"), "Failed/OriginalDelivered").await?;
     assert_eq!(api.log().iter().filter(|logged| logged.imported.is_some()).count(), 2);

@@ -35,12 +35,12 @@ async fn plg_01_an_added_partner_gets_a_querys_rows_at_openssh_once_its_host_key
     let _host = installation.serve(&["acme"]).await?;
     installation
         .run("waybill job create --destination acme --scope city=Köln --key one --wait")
-        .says(0, &["Completed"]);
+        .says(0, &["Delivered "]);
     let expected = format!("id,city,tenant\r\n7,Köln,{}\r\n", added["tenant"].as_str().unwrap());
     assert_eq!((server.fetch("one.csv").await?, server.times_created("one.csv")?), (expected.into_bytes(), 1));
     installation
         .run("waybill job create --destination acme --scope city=a --scope town=b --wait")
-        .says(4, &["Rejected"]);
+        .says(4, &["Failed: "]);
     Ok(())
 }
 

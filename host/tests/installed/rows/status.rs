@@ -4,7 +4,7 @@ use waybill_tests::installation::ROWS;
 use waybill_tests::sftp_partner::{ANSWERS, KEEPS};
 use waybill_tests::{ApiHost, Process, SftpPartner};
 
-use super::{DESTINATIONS, add, dump_while_stopped, edited, next_file, payments, sql, with_margin};
+use super::{DESTINATIONS, MANIFEST, add, dump_while_stopped, edited, next_file, payments, sql, with_margin};
 use crate::answers::{BY_FILE, read_answers};
 use crate::database::recoveries::{recover, restore};
 
@@ -77,7 +77,25 @@ async fn prb_02_a_lost_schedule_and_an_answer_that_never_comes_still_need_a_pers
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_balance_that_cannot_run_needs_a_person() -> anyhow::Result<()> {
+async fn prb_02_exports_that_are_skipped_as_too_small_need_a_person_after_a_week() -> anyhow::Result<()> {
+    for send in ["once", "all"] {
+        let acme = quiet(with_margin(send, "", "").await?);
+        acme.edit(MANIFEST, "[contract]", "[contract]\nmin_rows = 3\nsmall = 'skip'");
+        let host = acme.host().await?;
+        acme.becomes(&acme.create("a"), "Rejected").await?;
+        acme.until("waybill status", GREEN).await?;
+        let _host = after(&acme, host, "8 days").await?;
+        acme.becomes(&acme.create("b"), "Rejected").await?;
+        acme.run("waybill status").says(4, &["Backlog: acme", "too small"]).omits(&["Rows owed"]);
+        add(&acme, 3);
+        assert_eq!(next_file(&acme, "c").await?, [1, 2, 3]);
+        acme.until("waybill status", GREEN).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn prb_02_a_balance_that_cannot_run_needs_a_person() -> anyhow::Result<()> {
     let acme = quiet(payments(&[KEEPS], "once", "scope = ['period_start']\nbalance = '90d'").await?);
     acme.edit(DESTINATIONS, "ORDER BY id", "WHERE at >= :period_start::timestamptz ORDER BY id");
     let _host = acme.host().await?;
@@ -104,6 +122,7 @@ async fn a_tenant_learns_of_its_refused_settings_and_of_jobs_that_wait_for_its_l
     assert!(!findings.text.contains("row_kye"), "{}", findings.text);
     other.get("/v1/attention").is(200, &["\"findings\":[]"]);
     let as_tenant = |command: &str| acme.run(&format!("{} {command}", own.environment()));
+    as_tenant("waybill partner list").says(0, &["refused"]).omits(&["ready", "row_kye"]);
     as_tenant("waybill status").says(4, &["Pass this on to an administrator"]).omits(&["waybill doctor"]);
     acme.run(&format!("waybill status --tenant {tenant} --destination acme")).says(4, &["row_kye", "waybill doctor"]);
     let of_birch = acme.run("waybill status --tenant birch --destination birch-bank").stdout;
@@ -119,7 +138,8 @@ async fn a_tenant_learns_of_its_refused_settings_and_of_jobs_that_wait_for_its_l
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_key_that_may_be_reused_needs_a_person_until_they_accept_that_for_these_settings() -> anyhow::Result<()> {
+async fn prb_02_a_key_that_may_be_reused_needs_a_person_until_they_accept_that_for_these_settings() -> anyhow::Result<()>
+{
     const DOUBT: &str = "If their keys were reused";
     const ACCEPT: &str = "waybill doctor snooze balance_failed --for 100y --reason 'it was only corrected'";
     let acme = quiet(with_margin("once", "amount = 'amount'", "balance = '30d'").await?);
@@ -127,9 +147,10 @@ async fn a_key_that_may_be_reused_needs_a_person_until_they_accept_that_for_thes
     acme.delivered("a").await?;
     for id in [1, 2] {
         sql(&acme, &format!("UPDATE source.payments SET amount = 99 WHERE id = {id}"));
-        acme.ok("waybill partner balance acme");
+        acme.run("waybill partner balance acme").says(4, &["The changed rows need a person"]);
         acme.run("waybill status").says(4, &["Not balanced: acme", DOUBT]);
         acme.ok(ACCEPT);
+        acme.ok("waybill partner balance acme");
         host = after(&acme, host, "5 days").await?;
         acme.until("waybill status", GREEN).await?;
     }
@@ -146,7 +167,7 @@ async fn a_key_that_may_be_reused_needs_a_person_until_they_accept_that_for_thes
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_refused_file_still_needs_a_person_after_it_is_settled_as_delivered() -> anyhow::Result<()> {
+async fn prb_02_a_refused_file_still_needs_a_person_after_it_is_settled_as_delivered() -> anyhow::Result<()> {
     let acme = quiet(payments(&[], "once", "").await?);
     let _host = acme.host().await?;
     acme.collects("a.csv");
