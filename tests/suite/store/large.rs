@@ -24,7 +24,8 @@ async fn measure(db: &SeededDatabase, jobs: u32) -> anyhow::Result<()> {
         + "SET jit = off; SET max_parallel_workers_per_gather = 0")
     .await?;
     let (tenant, served) = (db.tenant, format!("'{{{}}}'", db.destination));
-    let list = |filter: &str| format!("'{tenant}', {filter}, NULL, NULL, NULL, 50, NULL, NULL, NULL, NULL, NULL, NULL");
+    let list =
+        |filter: &str| format!("'{tenant}', {filter}, NULL, NULL, NULL, 50, NULL, NULL, NULL, NULL, NULL, NULL, false");
     let mut too_many = Vec::new();
     for (statement, arguments, rows, most_pages) in [
         ("outbox/claim_outbox", "'me', job(0), 10, 60, 'broker'".to_owned(), 1, 70),

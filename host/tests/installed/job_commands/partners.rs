@@ -363,7 +363,7 @@ async fn plg_02_inspect_tells_what_a_bundle_is_and_everything_that_is_wrong_with
     waybill(&host, &["partner", "list"]).await?.says(0, &["acme", "refused", "destinations.toml cannot be read"]);
     waybill(&host, &["partner", "show", "acme"]).await?.says(4, &["problems"]);
     std::fs::write(bundle.join("partner.toml"), "partner = 'acme'\nrevision = 0\n")?;
-    inspect(&[])?.says(4, &["partner.toml line 1", "`names` is missing"]);
+    inspect(&[])?.says(4, &["partner.toml line 1", "`final` under [names] is missing"]);
     Ok(())
 }
 

@@ -54,7 +54,7 @@ async fn a_refusal_that_the_plugin_reports_is_shown_and_holds_back_completed() -
     acme.edit("partners/acme/partner.toml", "builtin = \"sftp\"", "file = \"destination.wasm\"");
     // This plugin puts its message into every text of its report, so the delivery key must be the same word.
     acme.edit("partners/acme/partner.toml", "name = \"{key}.csv\"", "behaviour = 'quote'\nmessage = 'refused'");
-    acme.edit("partners/acme/partner.toml", "\"{key}.csv", "\"contacts-{key}.csv");
+    acme.edit("partners/acme/partner.toml", "[names]", "[names]\nfinal = 'contacts-{key}.csv'");
     let _host = acme.host().await?;
     let job = acme.create("refused");
     acme.becomes(&job, "OutcomeUnknown").await?;
