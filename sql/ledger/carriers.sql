@@ -64,7 +64,10 @@ BEGIN
             ) THEN 'arrived'
             ELSE 'in_doubt'
         END;
-    ELSIF job.status <> 'Failed' THEN
+    ELSIF job.status <> 'Failed' OR EXISTS (
+        SELECT FROM export_jobs
+        WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND status = 'Completed'
+    ) THEN
         RETURN 'returned';
     END IF;
     -- A later look, or a replacement, has seen the file of a job that is recorded as failed.
@@ -82,10 +85,6 @@ BEGIN
                   AND failure_reason = 'OriginalDelivered'
             )
         )
-    )
-    AND NOT EXISTS (
-        SELECT FROM export_jobs
-        WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND status = 'Completed'
     ) THEN
         RETURN 'in_doubt';
     END IF;

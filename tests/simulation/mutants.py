@@ -33,6 +33,6 @@ MUTANTS = {
     "only failed files need a person": Mutant(
         "condition_facts", "coalesce(id = ANY (wanted), true)", "false", "green", 13
     ),
-    "a return counts by its id alone": Mutant("payments_named", "sum(sent.amount)::text", "NULL::text", "sums", 4),
+    "a return counts by its id alone": Mutant("payments_named", "sum(sent.amount)::text", "NULL::text", "sums", 503),
     "a retry sends the whole set": Mutant("release_rows", "PERFORM make_due(keys);", WHOLE_SET, "once", 18),
 }

@@ -60,7 +60,7 @@ pub async fn undecided_rows(pool: &Pool, job: &Job) -> Result<Option<Message>, O
 }
 
 fn is_about_refusals(found: &Record, facts: &Delivery) -> bool {
-    found.job.status == Status::Completed && !facts.refused().is_empty()
+    (found.job.status == Status::Completed || facts.has_only_refusals_left()) && !facts.refused().is_empty()
 }
 
 /// Returns what was decided, and the sentences that say so.
@@ -95,6 +95,7 @@ pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Res
     if decision.is_some()
         && conditions.set.as_ref().is_some_and(|set| set.has_begun)
         && found.job.status != Status::Completed
+        && !is_about_refusals(&found, &facts)
     {
         effect += " The rows in the set's files that did arrive count as sent. If the partner discards a partial set, let them leave again too, with `waybill row resend --job`.";
     }
@@ -112,7 +113,9 @@ pub async fn give_up(pool: &Pool, named: JobRef, request: &GiveUpRequest) -> Res
             ..job
         };
         write_off_refusals(pool, problem, &found, &facts, (by, reason)).await?;
-        return Ok((given_up, format!("Its file stays delivered.{effect}")));
+        let first =
+            if facts.has_only_refusals_left() { "The set stays given up." } else { "Its file stays delivered." };
+        return Ok((given_up, format!("{first}{effect}")));
     }
     decisions::hold_rows_of(pool, job.id, decision.is_some_and(|decision| decision != RowsDecision::Owed)).await?;
     let ended = Box::pin(end(pool, job, &request.cancel)).await;
@@ -300,10 +303,11 @@ async fn end(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result<(), Op
     let until = tokio::time::Instant::now() + END_WITHIN;
     loop {
         let now = record(pool, job).await?;
+        // The files of a set end in any order, and the rows of a file that is still queued cannot be decided.
         let is_set_open = store::job_conditions(pool, job.id)
             .await?
             .set
-            .is_some_and(|set| set.files.last().is_some_and(|own| !own.status.is_terminal()));
+            .is_some_and(|set| set.files.iter().any(|file| !file.status.is_terminal()));
         match now.delivery().state {
             DeliveryState::NotDelivered if !is_set_open => break,
             DeliveryState::Delivered | DeliveryState::Unknown | DeliveryState::Found => {

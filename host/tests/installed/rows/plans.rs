@@ -107,5 +107,51 @@ async fn rows_that_were_refused_in_an_abandoned_set_still_need_a_decision() -> a
     acme.run("waybill job give-up a/2 --rows written-off --reason 'paid by hand'").says(0, &["1 refused row"]);
     acme.delivered("b").await?;
     assert_eq!(ids(&acme, "b-1"), [1]);
+
+    // Refusals in several files are written off together, by giving the set up again.
+    answer(&acme, "more", "file,row,result,reason\na-1.csv,2,refused,closed\na-2.csv,6,refused,closed\n").await?;
+    let give_up =
+        |job: &str| acme.run(&format!("waybill job give-up {job} --rows written-off --reason 'paid by hand'"));
+    give_up("a/1").says(4, &["give up the whole set"]);
+    give_up("a").says(0, &["2 refused rows (20)"]);
+    acme.run("waybill partner balance acme").says(0, &["8 skipped or written off"]).omits(&["refused"]);
     acme.until("waybill status", "Nothing needs a person").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_write_off_covers_the_files_of_a_set_that_end_after_its_last_one() -> anyhow::Result<()> {
+    let acme = payments_in_sets().await?;
+    let host = acme.host().await?;
+    acme.server.put("/a-2.csv", "a stranger's file")?;
+    sql(&acme, "INSERT INTO source.payments SELECT generate_series(13, 80)");
+    acme.create("a");
+    acme.tells("a", "Once the file that is in the way is gone").await?;
+    host.stop();
+    // Any job can be woken at any time. Here the job of the last file is, and so it ends before the others.
+    acme.run("waybill job cancel a --reason broken").says(4, &[]);
+    sql(&acme, "SELECT wake_job(id) FROM export_jobs WHERE delivery_key = 'a'");
+
+    let _host = acme.start("exec waybill serve")?;
+    acme.until("waybill job give-up a --rows written-off --reason 'paid by hand'", "no later file: 76 rows").await?;
+    sql(&acme, "INSERT INTO source.payments VALUES (81)");
+    acme.delivered("b").await?;
+    assert_eq!(ids(&acme, "b-1"), [81]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_row_can_be_sent_again_after_its_file_of_a_set_was_replaced() -> anyhow::Result<()> {
+    let acme = payments_in_sets().await?;
+    let _host = acme.host().await?;
+    acme.server.put("/a-2.csv", "a stranger's file")?;
+    let set = acme.create("a");
+    acme.tells("a", "Once the file that is in the way is gone").await?;
+    acme.server.collect("/a-2.csv");
+    acme.ok("waybill job retry a --reason removed");
+    acme.becomes(&set, "Completed").await?;
+
+    acme.ok("waybill row resend acme 5 --reason lost");
+    acme.delivered("b").await?;
+    assert_eq!(ids(&acme, "b-1"), [5]);
+    Ok(())
 }
