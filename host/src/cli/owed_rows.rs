@@ -49,7 +49,7 @@ impl Balance {
             backend.ask(&tenant, by.name.is_some().then_some(&by), BalanceRows { destination, back_seconds }).await?;
         spinner.finish_and_clear();
         output.answer(&balanced, || balanced.sentence.clone())?;
-        Ok(if balanced.about.needs_person || balanced.about.has_keys_in_doubt { Ended::Refused } else { Ended::Done })
+        Ok(if balanced.about.needs_person { Ended::Refused } else { Ended::Done })
     }
 }
 

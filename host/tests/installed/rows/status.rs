@@ -147,10 +147,10 @@ async fn prb_02_a_key_that_may_be_reused_needs_a_person_until_they_accept_that_f
     acme.delivered("a").await?;
     for id in [1, 2] {
         sql(&acme, &format!("UPDATE source.payments SET amount = 99 WHERE id = {id}"));
-        acme.run("waybill partner balance acme").says(4, &["The changed rows need a person"]);
+        acme.run("waybill partner balance acme").says(0, &["The changed rows need a person"]);
         acme.run("waybill status").says(4, &["Not balanced: acme", DOUBT]);
         acme.ok(ACCEPT);
-        acme.ok("waybill partner balance acme");
+        acme.ok("waybill partner balance acme").omits(&["need a person"]);
         host = after(&acme, host, "5 days").await?;
         acme.until("waybill status", GREEN).await?;
     }
