@@ -26,7 +26,9 @@ pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> 
     let mut story = Story::of(&record);
     let advised = story.recommended.as_ref().and_then(|one| one.action.clone());
     let advises_retry = advised.as_ref().is_some_and(is_retry);
-    if record.held || !(advises_retry || record.has_files_beneath()) {
+    let advises_end_in_set = record.conditions.set.is_some()
+        && matches!(advised, Some(Action::Dismiss(named) | Action::GiveUp { job: named, .. }) if named.id == job.id);
+    if record.held || !(advises_retry || advises_end_in_set || record.has_files_beneath()) {
         return Ok(story);
     }
     let facts = Box::pin(record.facts(pool, Reach::Advice)).await?;
@@ -42,6 +44,16 @@ pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> 
         (story.dismissal, story.way_out) = (Some(command), Some(give_up.clone()));
     }
     match verbs::retry(&facts, false) {
+        _ if advises_end_in_set && whole_set.is_some() => {
+            let (advice, action) = if facts.is_retired {
+                (wording::obstacle(Obstacle::Retired), give_up.clone())
+            } else {
+                let advice = "The partner has refused rows in other files of this set. Correct their data, and retry the set. After that, this file can be given up.";
+                (advice, Action::Retry(ended))
+            };
+            story.recommended = Some(Recommendation::new(&record, advice, Some(action)));
+        }
+        _ if advises_end_in_set && !record.has_files_beneath() => {}
         Ok(_) if !advises_retry && is_about_beneath && !is_read_differently => {
             let advice = "Fix the cause, then retry it. That sends what was refused or not delivered in any of its files, and nothing else.";
             story.recommended = Some(Recommendation::new(&record, advice, Some(Action::Retry(job))));

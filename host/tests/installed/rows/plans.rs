@@ -155,3 +155,21 @@ async fn a_row_can_be_sent_again_after_its_file_of_a_set_was_replaced() -> anyho
     assert_eq!(ids(&acme, "b-1"), [5]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_advice_on_a_file_whose_rows_were_sent_again_puts_the_refusals_in_its_set_first() -> anyhow::Result<()> {
+    let acme = payments_in_sets().await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    acme.ok("waybill row resend acme 1 2 3 4 --reason phoned");
+    acme.delivered("b").await?;
+    acme.ok("waybill answer add --job a/1 --result refused --reason confirmed");
+    acme.tells("a/1", "give this file up").await?;
+
+    answer(&acme, "row", "file,row,result,reason\na-2.csv,6,refused,closed\n").await?;
+    acme.tells("a/1", "retry the set").await?;
+    acme.ok("waybill job retry a --reason fixed");
+    acme.delivered("c").await?;
+    assert_eq!(ids(&acme, "c-1"), [6]);
+    Ok(())
+}
