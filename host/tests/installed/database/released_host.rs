@@ -27,6 +27,9 @@ async fn released_installation() -> anyhow::Result<(SftpPartner, Process)> {
     let database = Database::empty("UTF8").await?;
     Installation::on(&database)?.ok(&format!("{} migrate --admin-url $DB", released()));
     let acme = with_payments(SftpPartner::on(database, &[KEEPS]).await?, "once", "");
+    // That release needs two settings that `partner add` leaves out.
+    acme.edit("partners/acme/partner.toml", "[builder]", "revision = 1\n[builder]");
+    acme.edit("partners/acme/partner.toml", "[names]", "[names]\nfinal = '{key}.csv'");
     acme.edit("waybill.toml", "lease_seconds = 60", "lease_seconds = 10, shutdown_seconds = 10");
     let host = start_released_host(&acme).await?;
     create_with_row(&acme, "first", 3);
