@@ -164,10 +164,10 @@ async fn the_advice_on_a_file_whose_rows_were_sent_again_puts_the_refusals_in_it
     acme.ok("waybill row resend acme 1 2 3 4 --reason phoned");
     acme.delivered("b").await?;
     acme.ok("waybill answer add --job a/1 --result refused --reason confirmed");
-    acme.tells("a/1", "give this file up").await?;
+    acme.until("waybill job explain a/1 --json", "give this file up").await?;
 
     answer(&acme, "row", "file,row,result,reason\na-2.csv,6,refused,closed\n").await?;
-    acme.tells("a/1", "retry the set").await?;
+    acme.until("waybill job explain a/1 --json", "retry the set").await?;
     acme.ok("waybill job retry a --reason fixed");
     acme.delivered("c").await?;
     assert_eq!(ids(&acme, "c-1"), [6]);
