@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-rest test-all quick upgrade-check check mutants-sql services plugins prepare lint deny clean-services package dist dist-check package-check chart-check examples simulation ledger-simulation crash-matrix chaos fuzz mysql-check large-object-check scale-check plan-check bench bench-quick bench-api bench-console screenshots
+.PHONY: help demo test test-rest test-all quick upgrade-check check mutants-sql services plugins prepare lint deny clean-services package dist dist-check package-check chart-check examples simulation ledger-simulation crash-matrix chaos fuzz mysql-check large-object-check scale-check plan-check bench bench-quick bench-api bench-edit bench-console screenshots
 
 # Cargo's profile for the demo and the tests: dev builds quickly, and release is what users install.
 PROFILE = dev
@@ -30,9 +30,9 @@ test-all: test test-rest chart-check ## Also further servers, a second PostgreSQ
 quick: ## Some tests after an edit: TESTS='--test suite functions::'. Needs nextest.
 	@tests/quick.sh $(TESTS)
 
-upgrade-check: ## Builds the latest release, migrates under its running host, and recovers from its journal.
+upgrade-check: ## Builds the latest release, migrates under its running host, recovers from its journal, and runs its plugins.
 	@tests/released/build.sh
-	@tests/long.sh --run-ignored only database::released_host::
+	@tests/long.sh --run-ignored only database::released_host:: database::released_plugins::
 
 check: ## Formatting, lints and unit tests of the crates that you changed, or of CRATES="store rules".
 	@tests/check.sh $(CRATES)
@@ -106,6 +106,10 @@ bench-api: ## Creations a second over HTTP, beside pgbench.
 	@cargo build --release --bin waybill
 	@tests/bench/creations.sh
 
+bench-edit: ## From an edit of a plugin in JavaScript or Python to the result of its test.
+	@cargo build --release --bin waybill
+	@python3 -B tests/bench/edit_loop.py target/release/waybill $(ARGUMENTS)
+
 bench-console: ## Pages at a million jobs, beside their limit.
 	@cargo build --release --bin waybill
 	@tests/bench/console.sh
@@ -138,11 +142,11 @@ lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@promtool check rules deploy/alerts.yml
 	@promtool test rules tests/alerts.yml
 	@tests/setup.sh tools
-	@target/tools/python/bin/ruff check --quiet --no-cache tests/bench tests/simulation tests/tools tests/servers tests/released plugins/python/*.py plugins/examples/workbook host/src/cli/plugin/build/python host/tests/installed/plugin_commands/mistakes.py
+	@target/tools/python/bin/ruff check --quiet --no-cache tests/bench tests/simulation tests/tools tests/servers tests/released tests/examples plugins/python/*.py plugins/examples/{workbook,workbook-answers,http-signatures} host/src/cli/plugin/build/python host/tests/installed/plugin_commands/mistakes.py
 	@target/tools/python/bin/ruff check --quiet --no-cache --line-length 120 host/src/cli/plugin/template/python
 	@tests/setup.sh bench
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released tests/tools/write_schema.py tests/tools/sql_sources.py tests/tools/kubelet.py tests/tools/chart_references.py
-	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports plugins/examples/workbook/builder
+	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports plugins/examples/workbook/builder plugins/examples/workbook-answers/*.py plugins/examples/http-signatures/destination
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports host/src/cli/plugin/{build,template}/python
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports tests/tools/clients
 	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/bench tests/tools plugins/javascript/*.js host/src/cli/plugin/template/javascript/*.js

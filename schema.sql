@@ -363,6 +363,8 @@ CREATE TABLE answers (
     stands_for uuid,
     -- If set, this row only holds a second reading of that answer, and is deleted when the reading ends.
     rereads uuid,
+    -- The text into which its reader has converted it, unless it was encrypted.
+    text_upload_id uuid,
     CONSTRAINT ck_answers_dismissed CHECK ((num_nonnulls(dismissed_by, dismissed_because, dismissed_at) = ANY (ARRAY[0, 3]))),
     CONSTRAINT ck_answers_outcome CHECK ((outcome = ANY (ARRAY['read'::text, 'other_kind'::text, 'unreadable'::text]))),
     CONSTRAINT ck_answers_read CHECK (((read_at IS NULL) = (outcome IS NULL)))
@@ -374,17 +376,19 @@ CREATE INDEX ix_answers_content ON answers USING btree (destination_id, sha256);
 CREATE INDEX ix_answers_destination ON answers USING btree (destination_id, listed_at DESC, id DESC);
 CREATE INDEX ix_answers_newest ON answers USING btree (tenant_id, listed_at DESC, id DESC);
 CREATE INDEX ix_answers_open ON answers USING btree (destination_id, listed_at) WHERE (needs_person OR (read_at IS NULL));
+CREATE INDEX ix_answers_text ON answers USING btree (text_upload_id) WHERE (text_upload_id IS NOT NULL);
 CREATE UNIQUE INDEX uq_answers_rereads ON answers USING btree (rereads) WHERE (rereads IS NOT NULL);
 CREATE UNIQUE INDEX uq_answers_upload ON answers USING btree (upload_id);
 ALTER TABLE answers ADD CONSTRAINT answers_about_job_fkey FOREIGN KEY (about_job) REFERENCES export_jobs(id);
 ALTER TABLE answers ADD CONSTRAINT answers_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
 ALTER TABLE answers ADD CONSTRAINT answers_rereads_fkey FOREIGN KEY (rereads) REFERENCES answers(id);
+ALTER TABLE answers ADD CONSTRAINT answers_text_upload_id_fkey FOREIGN KEY (text_upload_id) REFERENCES uploads(id);
 ALTER TABLE answers ADD CONSTRAINT answers_upload_id_fkey FOREIGN KEY (upload_id) REFERENCES uploads(id);
 GRANT INSERT (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, upload_id, bytes, sha256)
     ON answers TO waybill_worker;
 GRANT SELECT ON answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
-GRANT UPDATE (upload_id, bytes, sha256) ON answers TO waybill_worker;
+GRANT UPDATE (upload_id, bytes, sha256, text_upload_id) ON answers TO waybill_worker;
 
 -- Bearer tokens. Only their digests are stored.
 CREATE TABLE api_tokens (
@@ -973,11 +977,14 @@ CREATE TABLE export_jobs (
     -- For a piece and its replacements: the original job of the run that has built it.
     piece_of uuid,
     -- True if the job is Completed without a file of its own, because its pieces have arrived. Otherwise null.
-    completed_by_pieces boolean
+    completed_by_pieces boolean,
+    -- What has built its file, or last tried to: revision:3 builder:0123456789ab. Null if 0.4.0 or earlier built it.
+    built_by text
 );
 ALTER TABLE export_jobs ADD CONSTRAINT ck_export_jobs CHECK (job_is_consistent(export_jobs.*)) NOT VALID;
 ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_pkey PRIMARY KEY (id);
 ALTER TABLE export_jobs ADD CONSTRAINT uq_export_jobs_tenant UNIQUE (tenant_id, id);
+CREATE INDEX ix_export_jobs_built_by ON export_jobs USING btree (destination_id, built_by, created_at DESC, id DESC) WHERE (built_by IS NOT NULL);
 CREATE INDEX ix_export_jobs_destination ON export_jobs USING btree (destination_id, created_at DESC, id DESC);
 CREATE INDEX ix_export_jobs_failed ON export_jobs USING btree (destination_id) WHERE (status = 'Failed'::text);
 CREATE INDEX ix_export_jobs_key ON export_jobs USING btree (tenant_id, delivery_key);
@@ -1012,7 +1019,7 @@ GRANT SELECT ON export_jobs TO waybill_api, waybill_corrector, waybill_reader, w
 GRANT SELECT (id, tenant_id, status, destination_id, priority) ON export_jobs TO waybill_dispatcher;
 GRANT UPDATE (status, attempt_id, attempt_count, claimed_by, lease_expires_at, expected_file_name, expected_file_bytes,
     expected_file_sha256, delivery_authorized_at, publish_intended_at, woken_at, failure_reason, rejection,
-    known_system, known_timeline, row_count) ON export_jobs TO waybill_worker;
+    known_system, known_timeline, row_count, built_by) ON export_jobs TO waybill_worker;
 GRANT UPDATE (status, attempt_id, claimed_by, lease_expires_at, woken_at, failure_reason, sweep_count) ON export_jobs TO
     waybill_recovery;
 GRANT UPDATE (status, failure_reason) ON export_jobs TO waybill_corrector, waybill_reconciler;

@@ -53,3 +53,17 @@ WHERE answered.result = 'refused' AND job.status = 'Completed'
   AND NOT EXISTS (
       SELECT FROM events WHERE job_id = job.id AND type = 'job.contradicted' AND detail ->> 'status' = 'Completed'
   );
+
+-- Jobs can be found by what has built their files.
+ALTER TABLE export_jobs ADD COLUMN built_by text;
+COMMENT ON COLUMN export_jobs.built_by IS
+    'What has built its file, or last tried to: revision:3 builder:0123456789ab. Null if 0.4.0 or earlier built it.';
+GRANT UPDATE (built_by) ON export_jobs TO waybill_worker;
+CREATE INDEX ix_export_jobs_built_by ON export_jobs (destination_id, built_by, created_at DESC, id DESC)
+    WHERE built_by IS NOT NULL;
+
+-- A reader can convert an answer, such as a workbook, into a text that is kept with it.
+ALTER TABLE answers ADD COLUMN text_upload_id uuid REFERENCES uploads;
+COMMENT ON COLUMN answers.text_upload_id IS 'The text into which its reader has converted it, unless it was encrypted.';
+CREATE INDEX ix_answers_text ON answers (text_upload_id) WHERE text_upload_id IS NOT NULL;
+GRANT UPDATE (text_upload_id) ON answers TO waybill_worker;

@@ -176,7 +176,7 @@ BEGIN
       AND added.stands_for IN (id, stands_for);
 END $$;
 COMMENT ON FUNCTION dismiss_replaced_answers IS
-    'Dismisses the unreadable answer that this one stands for, and the copies that did not mend it.';
+    'Dismisses the unreadable answer that this one stands for, and the copies that did not fix it.';
 REVOKE ALL ON FUNCTION dismiss_replaced_answers FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION answers_added_by(of_job uuid) RETURNS text
@@ -1031,7 +1031,8 @@ BEGIN
         RETURN false;
     END IF;
     UPDATE answers
-    SET reading = token, rules = with_rules, reader = with_rules ->> 'reader', read_at = NULL, outcome = NULL
+    SET reading = token, rules = with_rules, reader = with_rules ->> 'reader', read_at = NULL, outcome = NULL,
+        text_upload_id = NULL
     WHERE id = of_answer AND coalesce(outcome, 'unreadable') = 'unreadable';
     IF FOUND THEN
         PERFORM forget_findings(of_answer);
@@ -1494,7 +1495,8 @@ BEGIN
     last_number := (SELECT coalesce(max(number), 0) FROM answer_parts WHERE answer_id = second.rereads);
     UPDATE answer_parts SET answer_id = second.rereads, number = number + last_number WHERE answer_id = second.id;
     UPDATE answers
-    SET rules = second.rules, reader = second.reader, reader_digest = second.reader_digest, notices = NULL
+    SET rules = second.rules, reader = second.reader, reader_digest = second.reader_digest, notices = NULL,
+        text_upload_id = second.text_upload_id
     WHERE id = second.rereads;
 END $$;
 COMMENT ON FUNCTION replace_parts IS 'Gives an answer the parts of its second reading.';
@@ -2757,7 +2759,7 @@ BEGIN
     RETURN 'Approved';
 END $$;
 COMMENT ON FUNCTION approve_with_token IS
-    'Lets a kept file leave, or all files of a set. Any other result than Approved has changed nothing.';
+    'Approves a kept file, or all files of a set. Any other result than Approved has changed nothing.';
 REVOKE ALL ON FUNCTION approve_with_token FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION approve_with_token TO waybill_api;
 
@@ -5977,12 +5979,12 @@ BEGIN
         VALUES (own.tenant_id, piece.key, piece.job, latest, piece.value);
         INSERT INTO export_jobs (
             id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, created_at,
-            woken_at, known_system, known_timeline, trace_parent, piece_of
+            woken_at, known_system, known_timeline, trace_parent, piece_of, built_by
         )
         VALUES (
             piece.job, own.tenant_id, 'Queued', 1, own.destination_id, own.scope, own.priority, piece.key,
             own.created_by, clock_timestamp(), clock_timestamp(), here.system, here.timeline, own.trace_parent,
-            coalesce(own.replaces_job_id, named)
+            coalesce(own.replaces_job_id, named), own.built_by
         );
         INSERT INTO kept_files (
             job_id, upload_id, clear_upload_id, name, row_count, is_encrypted, is_fixed, keep, needs_second_person,
@@ -6432,6 +6434,7 @@ BEGIN
              kept.waits_because;
     END IF;
     IF kept.job_id IS NOT NULL THEN
+        NEW.built_by := (SELECT built_by FROM export_jobs WHERE id = kept.job_id);
         SELECT NEW.id, true INTO kept.job_id, kept.is_fixed;
         INSERT INTO kept_files SELECT kept.*;
     END IF;
@@ -6520,10 +6523,10 @@ BEGIN
     FROM deliveries WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key;
     INSERT INTO export_jobs (
         id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, woken_at,
-        known_system, known_timeline, resends
+        known_system, known_timeline, resends, built_by
     )
     SELECT new_job, first.tenant_id, 'Queued', 1, first.destination_id, first.scope, first.priority, key, person,
-           clock_timestamp(), system, timeline, first.id
+           clock_timestamp(), system, timeline, first.id, sent[1].built_by
     FROM database_history()
     RETURNING * INTO created;
     PERFORM wake_job(new_job);
@@ -8791,13 +8794,13 @@ BEGIN
     SET (status, version, destination_id, scope, not_before, attempt_id, attempt_count, claimed_by, lease_expires_at,
          stop_request_id, cancellation_request_id, expected_file_name, expected_file_bytes, expected_file_sha256,
          delivery_authorized_at, publish_intended_at, failure_reason, rejection, known_system, known_timeline,
-         delivery_forgotten, row_count, created_at, created_by, occurrence, completed_by_pieces)
+         delivery_forgotten, row_count, created_at, created_by, occurrence, completed_by_pieces, built_by)
     = (
         job.status, job.version, job.destination_id, job.scope, job.not_before, job.attempt_id, job.attempt_count,
         job.claimed_by, NULL, job.stop_request_id, job.cancellation_request_id, job.expected_file_name,
         job.expected_file_bytes, job.expected_file_sha256, job.delivery_authorized_at, job.publish_intended_at,
         job.failure_reason, job.rejection, job.known_system, job.known_timeline, job.delivery_forgotten, job.row_count,
-        job.created_at, job.created_by, job.occurrence, job.completed_by_pieces
+        job.created_at, job.created_by, job.occurrence, job.completed_by_pieces, job.built_by
     );
     INSERT INTO cancellation_requests
     SELECT *
@@ -8939,30 +8942,36 @@ BEGIN
     WHERE (SELECT true FROM entries_of_row(one.key) WHERE batch_id + 0 = own.id LIMIT 1) IS NULL;
     -- A row leaves after it has arrived only if a person has released it, or under `changes` if its values differ.
     PERFORM release_rows(
-        own.record_id, array_agg(key), 'a person before the restore', 'A journal shows that these rows have left again.'
+        own.record_id, array_agg(key), 'a person before the restore', 'A journal shows that these rows were sent again.'
     )
-    FROM unnest(keys, digests) AS one (key, digest),
-         LATERAL (
-             SELECT batch_id
-             FROM row_entries
-             WHERE key = one.key
-               AND is_current
-               AND (own.send = 'once' OR (own.send = 'changes' AND digest = one.digest))
-             LIMIT 1
-         ) AS entry
-    WHERE own.kind <> 'skip'
-    GROUP BY batch_id
-    HAVING (
-        SELECT batch_has_arrived(earlier)
-            AND began_at < own.began_at
-            AND id NOT IN (
-                SELECT same.id
-                FROM export_jobs AS job, batches_of_delivery(tenant_id, delivery_key) AS same
-                WHERE job.id = own.job_id
-            )
-        FROM row_batches AS earlier
-        WHERE id = batch_id
-    );
+    FROM (
+        SELECT array_agg(key) AS held_keys, array_agg(position) AS positions, batch_id,
+               -- One file of a set may have arrived while another is not settled.
+               (
+                   SELECT arrived_rows(earlier)
+                   FROM row_batches AS earlier
+                   WHERE id = batch_id
+                     AND began_at < own.began_at
+                     AND id NOT IN (
+                         SELECT same.id
+                         FROM export_jobs AS job, batches_of_delivery(tenant_id, delivery_key) AS same
+                         WHERE job.id = own.job_id
+                     )
+               ) AS arrived
+        FROM unnest(keys, digests) AS one (key, digest),
+             LATERAL (
+                 SELECT batch_id, position
+                 FROM row_entries
+                 WHERE key = one.key
+                   AND is_current
+                   AND (own.send = 'once' OR (own.send = 'changes' AND digest = one.digest))
+                 LIMIT 1
+             ) AS entry
+        WHERE own.kind <> 'skip'
+        GROUP BY batch_id
+    ) AS holder, unnest(held_keys, positions) AS held (key, place)
+    WHERE place <@ arrived
+    GROUP BY batch_id;
     WITH passed AS (UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id)
     UPDATE row_batches SET was_passed = true WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM passed));
     INSERT INTO row_entries (key, digest, batch_id, position)
@@ -9265,7 +9274,7 @@ BEGIN
     RETURN EXISTS (
         SELECT FROM answers AS answer
         JOIN destinations ON destinations.id = destination_id
-        WHERE upload_id = upload
+        WHERE upload IN (upload_id, text_upload_id)
           AND (
               needs_person
               OR read_at IS NULL
@@ -9285,7 +9294,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION answer_is_needed IS
-    'True if this is the content of an answer that is within its time, or that a person has still to act on.';
+    'True if this is the content or the text of an answer that is within its time, or that still needs a person.';
 REVOKE ALL ON FUNCTION answer_is_needed FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION erase_answer_words() RETURNS trigger
@@ -10952,6 +10961,12 @@ REVOKE ALL ON FUNCTION withdraw_releases FROM PUBLIC;
 CREATE OR REPLACE FUNCTION owed_rows_of(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     batches row_batches[] := ARRAY(SELECT one FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS one);
+    -- What an earlier build owes may now wait in this job's own file or set, which is not a later file.
+    own_batches bigint[] := ARRAY(
+        SELECT batch.id
+        FROM unnest(batches) AS batch
+        WHERE (SELECT created_at FROM export_jobs WHERE id = batch.job_id) <= own.created_at
+    );
 BEGIN
     RETURN jsonb_build_object(
         'state', (delivery_state(own.tenant_id, owed_key(own))).state,
@@ -10976,7 +10991,12 @@ BEGIN
                         CASE WHEN bool_and(is_carried) THEN 'on_its_way' ELSE 'due' END
                     ) AS why,
                     bool_and(is_surplus) AS is_surplus
-                FROM unnest(batches) AS batch, rows_owed_by(batch)
+                FROM unnest(batches) AS batch, rows_owed_by(batch) AS debt
+                WHERE needs_person
+                   OR NOT is_carried
+                   OR (
+                       SELECT batch_id = ANY (own_batches) FROM row_entries WHERE key = debt.key AND is_current
+                   ) IS NOT TRUE
                 GROUP BY key
             ) AS owed
             GROUP BY why
@@ -12425,10 +12445,10 @@ BEGIN
     WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key;
     INSERT INTO export_jobs (
         id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, woken_at,
-        known_system, known_timeline, trace_parent, member_of, resends
+        known_system, known_timeline, trace_parent, member_of, resends, built_by
     )
     SELECT member, own.tenant_id, 'Queued', 1, own.destination_id, own.scope, own.priority, key, own.created_by,
-           clock_timestamp(), system, timeline, own.trace_parent, of_set, resent
+           clock_timestamp(), system, timeline, own.trace_parent, of_set, resent, own.built_by
     FROM database_history();
     PERFORM wake_job(member);
     RETURN member;

@@ -451,7 +451,7 @@ case "${1:-all}" in
     stores) stores ;;
     helm) link_helm ;;
     tools | bench) tools "$1" ;;
-    examples) packages; python_packages tools; python_packages examples ;;
+    examples) packages; python_packages servers; python_packages tools; tools examples ;;
     downloads) downloads ;;
     cargo-deny) cargo_deny ;;
     newest) newest_postgres ;;

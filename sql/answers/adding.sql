@@ -181,7 +181,7 @@ BEGIN
       AND added.stands_for IN (id, stands_for);
 END $$;
 COMMENT ON FUNCTION dismiss_replaced_answers IS
-    'Dismisses the unreadable answer that this one stands for, and the copies that did not mend it.';
+    'Dismisses the unreadable answer that this one stands for, and the copies that did not fix it.';
 REVOKE ALL ON FUNCTION dismiss_replaced_answers FROM PUBLIC;
 
 CREATE FUNCTION replace_unreadable_answer() RETURNS trigger

@@ -148,7 +148,8 @@ BEGIN
         RETURN false;
     END IF;
     UPDATE answers
-    SET reading = token, rules = with_rules, reader = with_rules ->> 'reader', read_at = NULL, outcome = NULL
+    SET reading = token, rules = with_rules, reader = with_rules ->> 'reader', read_at = NULL, outcome = NULL,
+        text_upload_id = NULL
     WHERE id = of_answer AND coalesce(outcome, 'unreadable') = 'unreadable';
     IF FOUND THEN
         PERFORM forget_findings(of_answer);

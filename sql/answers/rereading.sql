@@ -250,7 +250,8 @@ BEGIN
     last_number := (SELECT coalesce(max(number), 0) FROM answer_parts WHERE answer_id = second.rereads);
     UPDATE answer_parts SET answer_id = second.rereads, number = number + last_number WHERE answer_id = second.id;
     UPDATE answers
-    SET rules = second.rules, reader = second.reader, reader_digest = second.reader_digest, notices = NULL
+    SET rules = second.rules, reader = second.reader, reader_digest = second.reader_digest, notices = NULL,
+        text_upload_id = second.text_upload_id
     WHERE id = second.rereads;
 END $$;
 COMMENT ON FUNCTION replace_parts IS 'Gives an answer the parts of its second reading.';

@@ -124,7 +124,7 @@ BEGIN
     RETURN 'Approved';
 END $$;
 COMMENT ON FUNCTION approve_with_token IS
-    'Lets a kept file leave, or all files of a set. Any other result than Approved has changed nothing.';
+    'Approves a kept file, or all files of a set. Any other result than Approved has changed nothing.';
 REVOKE ALL ON FUNCTION approve_with_token FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION approve_with_token TO waybill_api;
 

@@ -161,12 +161,12 @@ BEGIN
         VALUES (own.tenant_id, piece.key, piece.job, latest, piece.value);
         INSERT INTO export_jobs (
             id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, created_at,
-            woken_at, known_system, known_timeline, trace_parent, piece_of
+            woken_at, known_system, known_timeline, trace_parent, piece_of, built_by
         )
         VALUES (
             piece.job, own.tenant_id, 'Queued', 1, own.destination_id, own.scope, own.priority, piece.key,
             own.created_by, clock_timestamp(), clock_timestamp(), here.system, here.timeline, own.trace_parent,
-            coalesce(own.replaces_job_id, named)
+            coalesce(own.replaces_job_id, named), own.built_by
         );
         INSERT INTO kept_files (
             job_id, upload_id, clear_upload_id, name, row_count, is_encrypted, is_fixed, keep, needs_second_person,

@@ -106,6 +106,7 @@ BEGIN
              kept.waits_because;
     END IF;
     IF kept.job_id IS NOT NULL THEN
+        NEW.built_by := (SELECT built_by FROM export_jobs WHERE id = kept.job_id);
         SELECT NEW.id, true INTO kept.job_id, kept.is_fixed;
         INSERT INTO kept_files SELECT kept.*;
     END IF;

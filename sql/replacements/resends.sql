@@ -79,10 +79,10 @@ BEGIN
     FROM deliveries WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key;
     INSERT INTO export_jobs (
         id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, woken_at,
-        known_system, known_timeline, resends
+        known_system, known_timeline, resends, built_by
     )
     SELECT new_job, first.tenant_id, 'Queued', 1, first.destination_id, first.scope, first.priority, key, person,
-           clock_timestamp(), system, timeline, first.id
+           clock_timestamp(), system, timeline, first.id, sent[1].built_by
     FROM database_history()
     RETURNING * INTO created;
     PERFORM wake_job(new_job);

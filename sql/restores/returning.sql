@@ -213,13 +213,13 @@ BEGIN
     SET (status, version, destination_id, scope, not_before, attempt_id, attempt_count, claimed_by, lease_expires_at,
          stop_request_id, cancellation_request_id, expected_file_name, expected_file_bytes, expected_file_sha256,
          delivery_authorized_at, publish_intended_at, failure_reason, rejection, known_system, known_timeline,
-         delivery_forgotten, row_count, created_at, created_by, occurrence, completed_by_pieces)
+         delivery_forgotten, row_count, created_at, created_by, occurrence, completed_by_pieces, built_by)
     = (
         job.status, job.version, job.destination_id, job.scope, job.not_before, job.attempt_id, job.attempt_count,
         job.claimed_by, NULL, job.stop_request_id, job.cancellation_request_id, job.expected_file_name,
         job.expected_file_bytes, job.expected_file_sha256, job.delivery_authorized_at, job.publish_intended_at,
         job.failure_reason, job.rejection, job.known_system, job.known_timeline, job.delivery_forgotten, job.row_count,
-        job.created_at, job.created_by, job.occurrence, job.completed_by_pieces
+        job.created_at, job.created_by, job.occurrence, job.completed_by_pieces, job.built_by
     );
     INSERT INTO cancellation_requests
     SELECT *

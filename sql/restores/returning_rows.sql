@@ -15,30 +15,36 @@ BEGIN
     WHERE (SELECT true FROM entries_of_row(one.key) WHERE batch_id + 0 = own.id LIMIT 1) IS NULL;
     -- A row leaves after it has arrived only if a person has released it, or under `changes` if its values differ.
     PERFORM release_rows(
-        own.record_id, array_agg(key), 'a person before the restore', 'A journal shows that these rows have left again.'
+        own.record_id, array_agg(key), 'a person before the restore', 'A journal shows that these rows were sent again.'
     )
-    FROM unnest(keys, digests) AS one (key, digest),
-         LATERAL (
-             SELECT batch_id
-             FROM row_entries
-             WHERE key = one.key
-               AND is_current
-               AND (own.send = 'once' OR (own.send = 'changes' AND digest = one.digest))
-             LIMIT 1
-         ) AS entry
-    WHERE own.kind <> 'skip'
-    GROUP BY batch_id
-    HAVING (
-        SELECT batch_has_arrived(earlier)
-            AND began_at < own.began_at
-            AND id NOT IN (
-                SELECT same.id
-                FROM export_jobs AS job, batches_of_delivery(tenant_id, delivery_key) AS same
-                WHERE job.id = own.job_id
-            )
-        FROM row_batches AS earlier
-        WHERE id = batch_id
-    );
+    FROM (
+        SELECT array_agg(key) AS held_keys, array_agg(position) AS positions, batch_id,
+               -- One file of a set may have arrived while another is not settled.
+               (
+                   SELECT arrived_rows(earlier)
+                   FROM row_batches AS earlier
+                   WHERE id = batch_id
+                     AND began_at < own.began_at
+                     AND id NOT IN (
+                         SELECT same.id
+                         FROM export_jobs AS job, batches_of_delivery(tenant_id, delivery_key) AS same
+                         WHERE job.id = own.job_id
+                     )
+               ) AS arrived
+        FROM unnest(keys, digests) AS one (key, digest),
+             LATERAL (
+                 SELECT batch_id, position
+                 FROM row_entries
+                 WHERE key = one.key
+                   AND is_current
+                   AND (own.send = 'once' OR (own.send = 'changes' AND digest = one.digest))
+                 LIMIT 1
+             ) AS entry
+        WHERE own.kind <> 'skip'
+        GROUP BY batch_id
+    ) AS holder, unnest(held_keys, positions) AS held (key, place)
+    WHERE place <@ arrived
+    GROUP BY batch_id;
     WITH passed AS (UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id)
     UPDATE row_batches SET was_passed = true WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM passed));
     INSERT INTO row_entries (key, digest, batch_id, position)

@@ -6,7 +6,7 @@ BEGIN
     RETURN EXISTS (
         SELECT FROM answers AS answer
         JOIN destinations ON destinations.id = destination_id
-        WHERE upload_id = upload
+        WHERE upload IN (upload_id, text_upload_id)
           AND (
               needs_person
               OR read_at IS NULL
@@ -26,7 +26,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION answer_is_needed IS
-    'True if this is the content of an answer that is within its time, or that a person has still to act on.';
+    'True if this is the content or the text of an answer that is within its time, or that still needs a person.';
 REVOKE ALL ON FUNCTION answer_is_needed FROM PUBLIC;
 
 -- A plan that was made while the tables were small would read one of them again for each answer.

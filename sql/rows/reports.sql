@@ -4,6 +4,12 @@
 CREATE FUNCTION owed_rows_of(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     batches row_batches[] := ARRAY(SELECT one FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS one);
+    -- What an earlier build owes may now wait in this job's own file or set, which is not a later file.
+    own_batches bigint[] := ARRAY(
+        SELECT batch.id
+        FROM unnest(batches) AS batch
+        WHERE (SELECT created_at FROM export_jobs WHERE id = batch.job_id) <= own.created_at
+    );
 BEGIN
     RETURN jsonb_build_object(
         'state', (delivery_state(own.tenant_id, owed_key(own))).state,
@@ -28,7 +34,12 @@ BEGIN
                         CASE WHEN bool_and(is_carried) THEN 'on_its_way' ELSE 'due' END
                     ) AS why,
                     bool_and(is_surplus) AS is_surplus
-                FROM unnest(batches) AS batch, rows_owed_by(batch)
+                FROM unnest(batches) AS batch, rows_owed_by(batch) AS debt
+                WHERE needs_person
+                   OR NOT is_carried
+                   OR (
+                       SELECT batch_id = ANY (own_batches) FROM row_entries WHERE key = debt.key AND is_current
+                   ) IS NOT TRUE
                 GROUP BY key
             ) AS owed
             GROUP BY why

@@ -63,10 +63,10 @@ BEGIN
     WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key;
     INSERT INTO export_jobs (
         id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, woken_at,
-        known_system, known_timeline, trace_parent, member_of, resends
+        known_system, known_timeline, trace_parent, member_of, resends, built_by
     )
     SELECT member, own.tenant_id, 'Queued', 1, own.destination_id, own.scope, own.priority, key, own.created_by,
-           clock_timestamp(), system, timeline, own.trace_parent, of_set, resent
+           clock_timestamp(), system, timeline, own.trace_parent, of_set, resent, own.built_by
     FROM database_history();
     PERFORM wake_job(member);
     RETURN member;

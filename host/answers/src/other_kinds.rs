@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use waybill_plugin::{AnswerError, AnswerReport};
+use waybill_plugin::AnswerError;
 use waybill_rules::answers::MOST_WORD_BYTES;
 use waybill_source::RowSecret;
 use waybill_spool::SpoolFile;
@@ -30,7 +30,7 @@ pub(crate) async fn why_it_matters(
     let (mut answer, mut position) = (opened.map_err(failed)?, 0);
     while let Some(report) = answer.next_report().await.map_err(failed)? {
         if only.is_none_or(|only| only.contains(&position))
-            && let Some(why) = search(visit, report, secret, only.is_some()).await?
+            && let Some(why) = search(visit, report.name, &report.content, secret, only.is_some()).await?
         {
             return Ok(Some(why));
         }
@@ -39,14 +39,15 @@ pub(crate) async fn why_it_matters(
     Ok(None)
 }
 
-async fn search(
+/// Searches one report, or the text that a reader has made of the file.
+pub(crate) async fn search(
     visit: &Visit<'_>,
-    report: AnswerReport,
+    name: Option<String>,
+    content: &SpoolFile,
     secret: &RowSecret,
     is_among_answers: bool,
 ) -> Result<Option<String>, RoundError> {
-    let (content, it) =
-        (report.content, report.name.map_or_else(|| "it".to_owned(), |name| format!("its file {name:?}")));
+    let it = name.map_or_else(|| "it".to_owned(), |name| format!("its file {name:?}"));
     if is_among_answers && visit.served.destination.answer_rules().len() > 1 {
         return Ok(Some(format!(
             "{it} may be for another reader than the rest, and one reader reads a whole archive; ask the partner for an archive for each kind"

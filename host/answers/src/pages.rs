@@ -1,7 +1,7 @@
 //! Has the reader read an API's result page by page, as one answer.
 
 use tokio::sync::mpsc::{self, Sender};
-use waybill_plugin::{AnswerError, AnswerReading};
+use waybill_plugin::{AnswerError, AnswerReading, ReaderOutput};
 use waybill_rules::answers::{Finding, Subject};
 use waybill_spool::{SpoolError, SpoolFile};
 use waybill_store::answers::reading::UnreadAnswer;
@@ -15,11 +15,12 @@ pub(crate) async fn read(
     visit: &Visit<'_>,
     answer: &UnreadAnswer,
     file: SpoolFile,
-    findings: Sender<Vec<Finding>>,
+    ReaderOutput { findings, text }: ReaderOutput,
 ) -> Result<AnswerReading, AnswerError> {
     let served = visit.served;
     let read = |file, findings| {
-        served.bundle.read_answer(visit.reader, &served.destination, &answer.name, file, visit.spool, findings)
+        let output = ReaderOutput { findings, text: text.clone() };
+        served.bundle.read_answer(visit.reader, &served.destination, &answer.name, file, visit.spool, output)
     };
     let (mut offset, mut first_counts, mut last) = (0, Vec::new(), None);
     for (length, number) in answer.page_bytes.iter().zip(1..) {

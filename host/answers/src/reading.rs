@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use uuid::Uuid;
-use waybill_plugin::{AnswerError, AnswerReading};
+use waybill_plugin::{AnswerError, AnswerReading, ConvertedText, ReaderOutput};
 use waybill_rules::answers::{AnswerResult, Finding, ReaderChoice, Subject};
 use waybill_rules::policy::Upload;
 use waybill_source::RowSecret;
@@ -178,9 +178,18 @@ async fn read_file(
 ) -> Result<(ReadingEnd, bool), RoundError> {
     let mut recorder = Recorder::new(visit, reading, row_secret(visit).await?, &answer.name);
     let (sender, receiver) = mpsc::channel(WAITING_CALLS);
+    let text = ConvertedText::new(visit.spool.create(visit.rules.most_bytes)?);
+    let output = ReaderOutput { findings: sender, text: text.clone() };
     let (read, recorded) =
-        tokio::join!(Box::pin(pages::read(visit, answer, file.clone(), sender)), recorder.record_all(receiver));
+        tokio::join!(Box::pin(pages::read(visit, answer, file.clone(), output)), recorder.record_all(receiver));
     recorded?;
+    // A reader that ran out of time may have left its text half written.
+    let converted = text.finish().await.or_else(|error| if read.is_ok() { Err(error) } else { Ok(None) })?;
+    if let Some(converted) = converted.as_ref().filter(|_| text.may_be_stored()) {
+        let upload = Uuid::new_v4();
+        Box::pin(visit.uploads.store(visit.pool, upload, converted)).await?;
+        reading::keep_text(visit.pool, reading, upload).await?;
+    }
     let has_findings = recorder.has_findings;
     match read {
         Ok(AnswerReading { is_answer, other_kinds: others, reader_digest, signed_by, was_encrypted }) => {
@@ -189,6 +198,11 @@ async fn read_file(
                 && let Some(why) = other_kinds::why_it_matters(visit, file, &recorder.secret, Some(&others)).await?
             {
                 return Ok((ReadingEnd::Unreadable { why }, true));
+            }
+            if let Some(converted) = converted.filter(|_| !is_answer)
+                && let Some(why) = other_kinds::search(visit, None, &converted, &recorder.secret, false).await?
+            {
+                return Ok((ReadingEnd::Unreadable { why }, false));
             }
             // Where only refusals or returns are expected, an answer that is about no delivery is normal.
             if is_answer

@@ -14,6 +14,8 @@ use crate::visit::Visit;
 
 /// How many findings one statement records.
 const CHUNK_FINDINGS: usize = 4096;
+/// A reader may report one by one, so findings wait until they are so many.
+const FEWEST_FINDINGS: usize = 1000;
 /// A reader goes on while the findings of so many of its calls wait for the database.
 pub(crate) const WAITING_CALLS: usize = 4;
 /// Stands before the word that names a group, so that its digest is no row's. The words of findings have no such character.
@@ -39,9 +41,8 @@ impl<'a> Recorder<'a> {
 
     /// Records until the reader has ended. After a failure the channel is closed, which ends the reader.
     pub async fn record_all(&mut self, mut receiver: mpsc::Receiver<Vec<Finding>>) -> Result<(), RoundError> {
-        let mut waiting = Vec::new();
+        let (mut waiting, mut gathered) = (Vec::new(), Vec::new());
         while receiver.recv_many(&mut waiting, WAITING_CALLS).await > 0 {
-            let mut gathered = Vec::new();
             for mut findings in waiting.drain(..) {
                 if findings.is_empty() {
                     self.record(std::mem::take(&mut gathered)).await?;
@@ -49,9 +50,11 @@ impl<'a> Recorder<'a> {
                 }
                 gathered.append(&mut findings);
             }
-            self.record(gathered).await?;
+            if gathered.len() >= FEWEST_FINDINGS {
+                self.record(std::mem::take(&mut gathered)).await?;
+            }
         }
-        Ok(())
+        self.record(gathered).await
     }
 
     pub async fn record(&mut self, findings: Vec<Finding>) -> Result<(), RoundError> {
@@ -102,7 +105,7 @@ impl<'a> Recorder<'a> {
                 may_be_ours.then(|| odd_record(finding, why))
             }
             RecordKind::Unclear { at } => {
-                let place = format!("at byte {at}");
+                let place = format!("at {at}");
                 let digest = Some(self.secret.key([GROUP_MARK, place.as_str()]));
                 Some(odd_record(RecordedFinding { digest, words: Some(vec![place]), ..finding }, "unclear"))
             }

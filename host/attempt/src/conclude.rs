@@ -86,6 +86,12 @@ pub(super) async fn conclude(
     }
     match writer.api_trouble() {
         Some(ApiTrouble::NeedsAttention(why)) => record.attention(why).await,
+        Some(ApiTrouble::CompletedEarly(why)) => {
+            if sending.publish.is_none() {
+                conclusion = Conclusion::Unknown(WhyUnknown::TemporaryTaken);
+            }
+            record.attention(why).await;
+        }
         Some(ApiTrouble::Passing) => record.pause().await,
         None => {}
     }

@@ -20,6 +20,7 @@ use crate::destinations::{DISABLED, RETIRED, disabled_by, is_retired, resumed_by
 use crate::error::OperationError;
 use crate::refused_changes::RefusedChanges;
 use crate::server_check::{CheckSummary, summarize};
+pub use crate::unserved::connectable;
 
 /// The bundles of a partners directory, and the destinations in the database.
 pub struct Bundles {
@@ -28,6 +29,8 @@ pub struct Bundles {
     /// Destinations that the database has, but no readable `destinations.toml` here.
     missing: Vec<DestinationState>,
     refused: RefusedChanges,
+    /// Where hosts keep compiled plugins.
+    compiled: std::path::PathBuf,
 }
 
 impl Bundles {
@@ -45,7 +48,7 @@ impl Bundles {
         let here: HashSet<Uuid> =
             all.iter().flat_map(|bundle| &bundle.destinations).map(|destination| destination.id).collect();
         missing.retain(|state| !here.contains(&state.id));
-        Ok(Self { directory, all, missing, refused: RefusedChanges::read(pool).await? })
+        Ok(Self { directory, all, missing, refused: RefusedChanges::read(pool).await?, compiled: compiled.to_owned() })
     }
 
     /// The destinations in the database whose entries in this bundle cannot be read. They are found by
@@ -59,6 +62,15 @@ impl Bundles {
     pub fn directory_of(&self, destination: &Destination) -> std::path::PathBuf {
         let has_it = |bundle: &&ExaminedBundle| bundle.destinations.iter().any(|one| std::ptr::eq(one, destination));
         self.directory.join(self.all.iter().find(has_it).map_or("", |bundle| bundle.bundle.as_str()))
+    }
+
+    /// One of these bundles' destinations, made able to open sessions.
+    pub async fn connectable(
+        &self,
+        destination: &Destination,
+        manifest: &Manifest,
+    ) -> Result<Destination, OperationError> {
+        Box::pin(connectable(destination, manifest, &self.directory_of(destination), &self.compiled)).await
     }
 
     /// The destinations in the database that no bundle here has.

@@ -4,8 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use waybill_bundle::{BundleFault, DatabaseFacts, Manifest};
-use waybill_plugin::{Bundle, ExaminedBundle, PluginError, PluginSettings, Plugins};
+use waybill_plugin::{Bundle, Destination, ExaminedBundle, PluginError, PluginSettings, Plugins};
 use waybill_store::DestinationState;
+
+use crate::error::OperationError;
+use crate::message::Message;
 
 /// A host's cache of compiled plugins is read, but never written. Without the cache only built-in plugins are compiled,
 /// because others can take a minute.
@@ -34,6 +37,27 @@ impl Loader {
             loaded => loaded,
         }
     }
+}
+
+/// Makes an examined destination able to open sessions. If its requests are signed, that needs the plugins of the bundle in
+/// this directory, which are compiled if no host has done so.
+pub async fn connectable(
+    destination: &Destination,
+    manifest: &Manifest,
+    directory: &Path,
+    compiled: &Path,
+) -> Result<Destination, OperationError> {
+    if !manifest.signs_requests() {
+        return Ok(destination.clone());
+    }
+    let loader = Loader::open(compiled)?;
+    let loaded = match Box::pin(loader.load(directory, manifest)).await {
+        Err(BundleFault::NotCompiled { .. }) => loader.own.load_one(directory).await.map_err(|error| error.fault),
+        loaded => loaded,
+    };
+    let refused =
+        |fault| OperationError::conflict("Refused", Message::new(format!("hosts refuse the bundle: {fault}")));
+    Ok(loaded.map_err(refused)?.with_signing(destination.clone()))
 }
 
 /// Adds those faults to the bundles that no host has accepted as they are.

@@ -4,6 +4,7 @@
 //! `deliver` gets a writer. A stop request ends neither `deliver` nor `observe`.
 
 mod build;
+mod sign;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use waybill_spool::SpoolFile;
 
 use crate::destination::Destination;
 use crate::destination::sealing::Origin;
+use crate::sandbox::baseline::BaselineTrial;
 use crate::sandbox::bindings::types;
 use crate::sandbox::call;
 use crate::sandbox::call::{Bounds, run};
@@ -47,6 +49,8 @@ pub struct Bundle {
 /// A bundle's compiled and linked components. One is missing if the manifest sets `part`.
 pub(crate) struct Prepared {
     pub engine: Engine,
+    /// Set if the engine has the baseline compiler.
+    pub trial: Option<BaselineTrial>,
     pub declarations: Declarations,
     /// Warnings about the components that do not prevent serving them.
     pub warnings: Vec<String>,
@@ -275,7 +279,8 @@ impl Bundle {
         )
     }
 
-    pub(crate) fn store(&self, state: State) -> Store<State> {
+    pub(crate) fn store(&self, mut state: State) -> Store<State> {
+        state.usage.trial.clone_from(&self.prepared.trial);
         call::store(&self.prepared.engine, state)
     }
 

@@ -3,20 +3,22 @@
 //! Each file there is an answer. What the reader finds in `NAME` is compared with `NAME.findings` beside it. The sample is
 //! then read again, empty and cut off at several places, where the reader must neither crash nor find anything new.
 
+mod long;
+
 use std::collections::{BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::time::Instant;
 use waybill_bundle::AnswerTerms;
-use waybill_plugin::{AnswerError, Bundle, CallError, CallMeasurement, Meter};
+use waybill_plugin::{AnswerError, Bundle, CallError, CallMeasurement, ConvertedText, Meter, ReaderOutput};
 use waybill_rules::answers::returns::EntryKind;
 use waybill_rules::answers::{AnswerPattern, AnswerResult, Finding, ReaderChoice, RecordKind, Subject, readers_to_try};
 use waybill_spool::Spool;
 
 use super::report::{CaseReport, Check};
 use super::ties::{self, Quotable};
-use super::{RehearsalError, failed, findings, golden};
+use super::{Options, RehearsalError, failed, findings, golden};
 
 const GOLDEN_ENDING: &str = ".findings";
 /// A sample is cut at the end of each of so many equal parts.
@@ -52,12 +54,14 @@ pub(super) fn samples(tests: &Path) -> Result<Vec<Sample>, RehearsalError> {
 }
 
 /// Tests a sample with the reader that a host would give it to. `None` if the bundle has no reader.
+/// `read_long` has the readers that have read a long answer already, because that takes time.
 pub(super) async fn test(
     bundle: &Bundle,
     spool: &Spool,
     deliveries: &[Quotable],
     sample: &Sample,
-    bless: bool,
+    options: &Options,
+    read_long: &mut BTreeSet<usize>,
 ) -> Result<Option<CaseReport>, RehearsalError> {
     let (began, readers) = (Instant::now(), bundle.manifest.answers());
     let bytes = std::fs::read(&sample.path).map_err(|error| failed(&sample.path, error))?;
@@ -79,8 +83,18 @@ pub(super) async fn test(
             break;
         }
     }
-    let Some((runner, whole, calls)) = last else { return Ok(None) };
-    runner.check(sample, &bytes, whole, calls, began, bless).await.map(Some)
+    let Some((runner, whole, mut calls)) = last else { return Ok(None) };
+    let mut long = None;
+    if let Read::Findings(found) = &whole
+        && runner.terms.reader.builtin().is_none()
+        && !read_long.contains(&runner.reader)
+    {
+        long = runner.long_answer(&sample.name_under(&runner.terms.name), &bytes, found, &mut calls).await?;
+        read_long.extend(long.is_some().then_some(runner.reader));
+    }
+    let mut report = runner.check(sample, &bytes, whole, calls, began, options.bless).await?;
+    report.checks.extend(long);
+    Ok(Some(report))
 }
 
 impl Sample {
@@ -188,10 +202,12 @@ impl SampleRunner<'_> {
                 Read::Findings(found) if found.iter().any(|one| matches!(one.kind, RecordKind::Unclear { .. })) => None,
                 Read::Findings(found) => {
                     let is_new = |said: &String| known.as_ref().is_some_and(|known| !known.contains(said));
-                    let new = found.iter().map(statement).find(is_new);
+                    let is_between_lines = line_start(length) == length;
+                    let said = found.iter().filter(|one| !only_names_the_delivery(one, whole, is_between_lines));
+                    let new = said.map(statement).find(is_new);
                     new.map(|said| format!("the reader found `{said}`, which the whole file does not say")).or_else(
                         || {
-                            let can_tell = !is_builtin && (ignores_trailer || line_start(length) != length);
+                            let can_tell = !is_builtin && (ignores_trailer || !is_between_lines);
                             (can_tell && self.hides_a_refusal(&found, whole))
                                 .then(|| "a row that the whole file refuses would count as accepted".to_owned())
                         },
@@ -203,7 +219,7 @@ impl SampleRunner<'_> {
                 let next = if self.terms.reader.builtin().is_some_and(|builtin| builtin.name == "csv") {
                     "if the partner ends its last line with a line break, set ends_with_line_break = \"yes\" under [answers.options]"
                 } else {
-                    "return a failure if a file is incomplete"
+                    "catch the error if a file is incomplete, and end with the failure `other`"
                 };
                 let says = format!("in the sample's first {length} bytes, {what}; {next}");
                 return Ok(Check::bad(NAME, says));
@@ -266,8 +282,10 @@ impl SampleRunner<'_> {
             found.retain_mut(|one| self.shows(one));
             found
         };
+        let text = ConvertedText::new(self.spool.create(self.terms.most_bytes())?);
+        let output = ReaderOutput { findings: sender, text };
         let (read, found) = tokio::join!(
-            self.bundle.read_answer(self.reader, &destination, name, file, self.spool, sender),
+            self.bundle.read_answer(self.reader, &destination, name, file, self.spool, output),
             collecting
         );
         calls.extend(meter.calls());
@@ -306,10 +324,16 @@ impl Read {
     }
 }
 
+/// True for the count of no refusals that stands for a header without findings, unless the cut has changed its delivery.
+fn only_names_the_delivery(finding: &Finding, whole: &Read, is_between_lines: bool) -> bool {
+    let is_known = || matches!(whole, Read::Findings(all) if all.iter().any(|one| one.delivery == finding.delivery));
+    finding.subject == Subject::Count(0) && finding.result == AnswerResult::Refused && (is_between_lines || is_known())
+}
+
 /// A finding without its reason.
 fn statement(finding: &Finding) -> String {
     let entry = match &finding.kind {
-        RecordKind::Unclear { at } => return format!("the record at byte {at} needs a person"),
+        RecordKind::Unclear { at } => return format!("the record at {at} needs a person"),
         RecordKind::Entry(entry) => Some(entry),
         RecordKind::Statement | RecordKind::Skipped => None,
     };

@@ -13,7 +13,7 @@ use super::case::Case;
 use super::kept_bytes::KeptBytes;
 use super::report::Check;
 use super::runner::{self, CaseRunner, Run};
-use super::{RehearsalError, golden, many_rows, set_checks};
+use super::{RehearsalError, golden, labels, many_rows, set_checks};
 
 /// The results of the checks, and the files to deliver if they were built and named.
 pub(super) struct CheckResults {
@@ -34,6 +34,8 @@ pub(super) async fn check(
     if bundle.manifest.members().is_empty() {
         single = single_file(runner, destination, bless, &mut checks).await?;
     } else if let Some(set) = set_checks::check(runner, destination, bless, &mut checks).await? {
+        checks.extend(Box::pin(labels::check(runner, bless)).await?);
+        checks.extend(Box::pin(many_rows::check(runner, None)).await?);
         match set.archive {
             Some(archive) => single = Some((archive.file, archive.rows)),
             None => files.clone_from(runner.members.get_or_init(|| set.members.iter().map(KeptBytes::of).collect())),
@@ -93,8 +95,9 @@ async fn single_file(
         if let Some(golden) = &case.golden {
             checks.push(golden::compare("golden file", "the built file", golden, &golden::bytes(file).await?, bless)?);
         }
-        if let Some(reported) = rows {
-            checks.extend(many_rows::check(runner, *reported).await?);
+        if rows.is_some() {
+            checks.extend(Box::pin(labels::check(runner, bless)).await?);
+            checks.extend(Box::pin(many_rows::check(runner, *rows)).await?);
         }
     }
     Ok(file)

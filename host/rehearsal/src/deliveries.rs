@@ -157,7 +157,7 @@ mod tests {
     #[tokio::test]
     async fn a_delivery_whose_replies_were_too_late_for_its_fault_is_made_again() {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../plugins/bundles/dunmore");
-        let loaded = LoadedBundle::open(&directory, &Options::default(), Waits::Skipped).await.unwrap();
+        let loaded = LoadedBundle::open(&directory, &Options::default(), Waits::Skipped, None).await.unwrap();
         let runner = loaded.runner(loaded.cases[0].clone()).unwrap();
         let checked = checks::check(&runner, &runner.destination(0, "", runner.meter()), false).await.unwrap();
         let (fault, times) = (Fault::Odd(Oddity::NeverAnswers), [Duration::ZERO, Duration::from_secs(1)]);

@@ -207,7 +207,10 @@ pub(super) fn calls(measured: &[CallMeasurement], limits: &Limits) -> Vec<CallRe
         }
     }
     // In the order of an attempt.
-    ["build", "final-name", "baseline", "deliver", "observe"].iter().filter_map(|call| by_call.remove(call)).collect()
+    ["build", "final-name", "baseline", "deliver", "observe", "sign"]
+        .iter()
+        .filter_map(|call| by_call.remove(call))
+        .collect()
 }
 
 pub(super) fn milliseconds(duration: std::time::Duration) -> u64 {

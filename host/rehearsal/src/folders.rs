@@ -29,7 +29,7 @@ pub(super) async fn check(runner: &CaseRunner, files: &[KeptBytes]) -> Result<Op
             let says = format!(
                 "nothing creates the folder {folder:?}, so a delivery fails unless the partner creates it or has a bucket. Set make_directories = \"yes\" under [options], or call make-directory in your own plugin"
             );
-            return Ok(Some(Check::good("warning", says)));
+            return Ok(Some(Check::warning(says)));
         }
     }
     Ok(None)

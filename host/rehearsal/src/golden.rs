@@ -77,6 +77,14 @@ pub(super) async fn bytes(file: &SpoolFile) -> Result<Vec<u8>, RehearsalError> {
     Ok(bytes)
 }
 
+/// The unpacked content, unless it is binary or encrypted. The size of such a file says little about its rows.
+pub(super) fn text(made: &[u8]) -> Option<String> {
+    let made = readable(made).ok()?;
+    let made = listing(&made).map_or(made, Cow::Owned);
+    let is_text = !made.contains(&0) && !made.starts_with(b"-----BEGIN") && !made.starts_with(b"%PDF");
+    is_text.then(|| String::from_utf8_lossy(&made).into_owned())
+}
+
 /// Unpacks a gzip file, so that its golden file can be read and reviewed.
 fn readable(made: &[u8]) -> Result<Cow<'_, [u8]>, String> {
     if !made.starts_with(&GZIP) {

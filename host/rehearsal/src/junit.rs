@@ -46,7 +46,11 @@ fn suite(case: &CaseReport) -> TestSuite {
     suite.set_time(seconds(case.seconds));
     for check in &case.checks {
         let wrong = if check.passed { Vec::new() } else { vec![check.says.clone()] };
-        suite.add_test_case(test(check.name, &wrong));
+        let mut test = test(check.name, &wrong);
+        if check.is_warning() {
+            test.set_system_err(check.says.clone());
+        }
+        suite.add_test_case(test);
     }
     for fault in &case.faults {
         let mut test = match fault.excluded {

@@ -29,6 +29,7 @@ mod golden;
 mod injection;
 mod junit;
 mod kept_bytes;
+mod labels;
 mod later;
 mod loaded;
 mod many_rows;
@@ -59,7 +60,7 @@ pub use sessions::{Against, Plan, Recording, record as record_session};
 use tokio::time::Instant;
 pub use truth::Judged;
 use waybill_bundle::BundleError;
-use waybill_plugin::PluginError;
+use waybill_plugin::{BaselineTrial, PluginError};
 use waybill_remote::{ConnectError, RemoteError};
 use waybill_simulated::SimulatedError;
 use waybill_spool::SpoolError;
@@ -166,17 +167,41 @@ pub enum RehearsalError {
 }
 
 pub async fn rehearse(directory: impl AsRef<Path>, options: &Options) -> Result<Report, RehearsalError> {
-    boxed(directory.as_ref(), options).await
+    boxed(directory.as_ref(), options, None).await
+}
+
+/// Like [`rehearse`], but large components are not optimised, so the report's times are not those of a host. If that may
+/// have caused a failure or a warning, `on_repeat` is called and the rehearsal is repeated with optimised ones.
+pub async fn rehearse_quickly(
+    directory: &Path,
+    options: &Options,
+    on_repeat: impl FnOnce(),
+) -> Result<Report, RehearsalError> {
+    let trial = BaselineTrial::default();
+    let tried = boxed(directory, options, Some(&trial)).await;
+    if !trial.is_inconclusive() {
+        return tried;
+    }
+    on_repeat();
+    rehearse(directory, options).await
 }
 
 /// Boxing keeps the rehearsal's large future out of each caller's future.
-fn boxed<'a>(directory: &'a Path, options: &'a Options) -> BoxFuture<'a, Result<Report, RehearsalError>> {
-    Box::pin(rehearse_bundle(directory, options))
+fn boxed<'a>(
+    directory: &'a Path,
+    options: &'a Options,
+    trial: Option<&'a BaselineTrial>,
+) -> BoxFuture<'a, Result<Report, RehearsalError>> {
+    Box::pin(rehearse_bundle(directory, options, trial))
 }
 
-async fn rehearse_bundle(directory: &Path, options: &Options) -> Result<Report, RehearsalError> {
+async fn rehearse_bundle(
+    directory: &Path,
+    options: &Options,
+    trial: Option<&BaselineTrial>,
+) -> Result<Report, RehearsalError> {
     let began = Instant::now();
-    let loaded = LoadedBundle::open(directory, options, Waits::Skipped).await?;
+    let loaded = LoadedBundle::open(directory, options, Waits::Skipped, trial).await?;
     let sessions = sessions::all(&loaded.directory.join("tests"), &loaded.known).map_err(RehearsalError::Case)?;
     selects_something(&loaded, &sessions, options)?;
     let mut reports = Vec::new();
@@ -188,9 +213,9 @@ async fn rehearse_bundle(directory: &Path, options: &Options) -> Result<Report, 
         for case in &loaded.cases {
             deliveries.extend(ties::of_case(&loaded.runner(case.clone())?).await);
         }
-        let spool = loaded.spool()?;
+        let (spool, mut read_long) = (loaded.spool()?, BTreeSet::new());
         for sample in &loaded.samples {
-            reports.extend(answers::test(&loaded.bundle, &spool, &deliveries, sample, options.bless).await?);
+            reports.extend(answers::test(&loaded.bundle, &spool, &deliveries, sample, options, &mut read_long).await?);
         }
     }
     Ok(loaded.report(reports, began))

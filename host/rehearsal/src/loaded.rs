@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use waybill_attempt as attempt;
-use waybill_plugin::{Bundle, PluginSettings, Plugins};
+use waybill_plugin::{BaselineTrial, Bundle, PluginSettings, Plugins};
 use waybill_simulated::ssh;
 use waybill_spool::Spool;
 
@@ -43,7 +43,12 @@ pub(super) enum Waits {
 }
 
 impl LoadedBundle {
-    pub async fn open(directory: &Path, options: &Options, waits: Waits) -> Result<Self, RehearsalError> {
+    pub async fn open(
+        directory: &Path,
+        options: &Options,
+        waits: Waits,
+        trial: Option<&BaselineTrial>,
+    ) -> Result<Self, RehearsalError> {
         if !directory.is_dir() {
             return Err(RehearsalError::NoBundle { directory: directory.to_owned() });
         }
@@ -55,7 +60,11 @@ impl LoadedBundle {
         let own = ScratchDirectory::make()?;
         let cache_dir = options.compiled.clone().unwrap_or_else(|| own.path("compiled"));
         let directory = directory.canonicalize().map_err(|source| failed(directory, source))?;
-        let bundle = Plugins::open(&PluginSettings::new(cache_dir))?.load_alone(&directory).await;
+        let plugins = Plugins::open(&PluginSettings::new(cache_dir))?;
+        let bundle = match trial {
+            Some(trial) => Box::pin(plugins.load_for_trial(&directory, trial)).await,
+            None => plugins.load_alone(&directory).await,
+        };
         let mut bundle = bundle.map_err(RehearsalError::Bundle)?;
         bundle.manifest.contract.wait_before_publish.take_if(|_| waits == Waits::Skipped);
         let settle = &mut bundle.manifest.contract.settle;

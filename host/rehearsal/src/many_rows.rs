@@ -1,57 +1,165 @@
-//! Builds a case once more with each row repeated. That shows a wrong count of rows, and a builder that fails as data grows.
+//! Builds a case again without rows, and with each row repeated. That shows a wrong count, rows that are lost or written
+//! twice, and a builder that fails as data grows.
 //!
 //! A builder may merge rows, or refuse repeated ones, and its partner may never get many. So only what cannot be meant fails.
 
-use std::sync::Arc;
+use std::time::Duration;
 
-use waybill_plugin::{CallError, LimitKind};
+use waybill_bundle::Member;
+use waybill_plugin::{CallError, LimitKind, Meter};
+use waybill_source::{FileRows, Rows as _, Value};
 
-use super::RehearsalError;
-use super::build::build;
+use super::build::{Content, builders, contents};
 use super::report::Check;
-use super::rows::{self, RowFiles};
-use super::runner::{CaseRunner, FIRST_ATTEMPT};
+use super::runner::CaseRunner;
+use super::{RehearsalError, rows};
 
 const NAME: &str = "many rows";
 const ROWS: usize = 5000;
+/// The bytes of a row may grow to this percentage in a file of ten times the rows, because its counters get longer.
+const MOST_GROWTH_PERCENT: u64 = 140;
+/// A builder that computes for longer without rows is taken to be in an endless loop.
+const WITHOUT_ROWS: Duration = Duration::from_secs(30);
+const IF_MERGED: &str = "If it merges rows or leaves some out on purpose, set merges_rows = true under [builder]";
 
-/// `reported` is the builder's count for the case itself. Built-in builders and cases without rows get no check.
-pub(super) async fn check(runner: &CaseRunner, reported: u64) -> Result<Option<Check>, RehearsalError> {
-    let (case, builder) = (&runner.case, &runner.bundle.manifest.builder);
-    let largest = case.rows.iter().max_by_key(|(_, rows)| rows.count());
-    let Some((query, rows)) = largest.filter(|(_, rows)| rows.count() > 0 && builder.builtin().is_none()) else {
-        return Ok(None);
+/// The query of a case that has the most rows.
+struct LargestQuery<'a> {
+    runner: &'a CaseRunner,
+    name: &'a str,
+    rows: &'a FileRows,
+    key: Option<Vec<String>>,
+}
+
+/// `reported` is the builder's count for the case itself, or `None` for a set. Built-in builders and cases without rows
+/// get no check.
+pub(super) async fn check(runner: &CaseRunner, reported: Option<u64>) -> Result<Vec<Check>, RehearsalError> {
+    let has_own_builder = builders(runner).iter().any(|one| one.builtin().is_none());
+    let largest = runner.case.rows.iter().max_by_key(|(_, rows)| rows.count());
+    let Some((name, rows)) = largest.filter(|(_, rows)| rows.count() > 0 && has_own_builder) else {
+        return Ok(Vec::new());
     };
-    let repeated = rows.repeated(ROWS.div_ceil(rows.count()).max(2));
-    let (given, many) = (rows.count() as u64, repeated.count() as u64);
-    let is_counted = case.rows.len() == 1 && !builder.merges_rows() && runner.bundle.manifest.reads_all;
-    let counts = format!("the builder got {given} rows and reported {reported}");
-    let wrong = |why: &str| {
-        let next = "If it merges rows or leaves some out on purpose, set merges_rows = true under [builder]";
-        Ok(Some(Check::bad("row count", format!("{counts}; {why}. {next}"))))
-    };
-    if is_counted && reported < given && rows::has_row_key(&runner.directory, query)? {
-        return wrong("the query has a `row_key`, so the others would be recorded as sent");
+    let query = LargestQuery { runner, name, rows, key: rows::row_key(&runner.directory, name)? };
+    let mut checks = Vec::from_iter(query.without_rows().await?);
+    // More rows would only make more parts or pieces.
+    if runner.bundle.manifest.members().iter().filter_map(Member::data).all(|data| data.split.is_none()) {
+        checks.push(query.with_many_rows(reported).await?);
     }
-    let mut source = RowFiles { rows: case.rows.clone(), needed: Arc::clone(&runner.needed) };
-    source.rows.insert(query.clone(), repeated);
-    let destination = runner.destination(0, "", runner.meter()).with_source(Arc::new(source));
-    let warning = |says: String| Ok(Some(Check::good("warning", says)));
-    match build(runner, &destination, FIRST_ATTEMPT).await? {
-        Ok(built)
-            if is_counted
-                && (built.rows == 0
-                    || (reported != given && built.rows.abs_diff(many) == reported.abs_diff(given))) =>
+    Ok(checks)
+}
+
+impl LargestQuery<'_> {
+    /// Warns of a crash. A builder that returns a failure means to refuse an empty result.
+    async fn without_rows(&self) -> Result<Option<Check>, RehearsalError> {
+        let mut rows = self.runner.case.rows.clone();
+        // Another query with a single row probably fills a header, and always has that row.
+        for (_, rows) in rows.iter_mut().filter(|(name, rows)| *name == self.name || rows.count() > 1) {
+            *rows = rows.repeated(0);
+        }
+        let meter = Meter::with_compute_limit(self.runner.case.compute_limit.or(Some(WITHOUT_ROWS)));
+        let error = contents(self.runner, rows, meter).await?.err();
+        let crash = error.filter(|error| !matches!(error, CallError::Failed { .. })).map(|error| error.with_places());
+        Ok(crash.map(|why| Check::warning(format!("a job without rows would fail, because {why}"))))
+    }
+
+    async fn with_many_rows(&self, reported: Option<u64>) -> Result<Check, RehearsalError> {
+        let (manifest, times) = (&self.runner.bundle.manifest, ROWS.div_ceil(self.rows.count()).max(2));
+        let (given, many) = (self.rows.count() as u64, (self.rows.count() * times) as u64);
+        let counted =
+            reported.filter(|_| self.runner.case.rows.len() == 1 && !manifest.merges_rows() && manifest.reads_all);
+        let counts = format!("the builder got {given} rows and reported {}", counted.unwrap_or_default());
+        let wrong = |why: &str| Ok(Check::bad("row count", format!("{counts}; {why}. {IF_MERGED}")));
+        let reports_fewer = counted.is_some_and(|reported| reported < given);
+        if reports_fewer && self.key.is_some() {
+            return wrong("the query has a `row_key`, so the others would be recorded as sent");
+        }
+        let files = match self.build(self.rows.repeated(times)).await? {
+            Ok(files) => files,
+            Err(error @ CallError::Limit { limit: LimitKind::HostCall, .. }) if reported.is_some() => {
+                return Ok(Check::bad(NAME, format!("with {many} rows, {error}")));
+            }
+            Err(error) => return Ok(Check::warning(format!("with each row repeated until there are {many}, {error}"))),
+        };
+        if let Some((reported, built)) = counted.zip(files.first())
+            && (built.rows == 0 || (reported != given && built.rows.abs_diff(many) == reported.abs_diff(given)))
         {
-            wrong(
+            return wrong(
                 "report the rows in the file, without a header or trailer, because the partner's answers are compared with that number",
-            )
+            );
         }
-        Ok(_) if is_counted && reported < given => warning(format!("{counts}; check that it loses none")),
-        Ok(built) => Ok(Some(Check::good(NAME, format!("{many} rows, {} bytes", built.file.bytes())))),
-        Err(error @ CallError::Limit { limit: LimitKind::HostCall, .. }) => {
-            Ok(Some(Check::bad(NAME, format!("with {many} rows, {error}"))))
+        if reports_fewer {
+            return Ok(Check::warning(format!("{counts}; check that it loses none")));
         }
-        Err(error) => warning(format!("with each row repeated until there are {many}, {error}")),
+        let is_one_to_one = counted.is_some() && self.key.is_some();
+        let mut doubt = self.disproportion(&files, self.rows.repeated(times.div_ceil(10)), many, is_one_to_one).await?;
+        // A builder may rely on the keys being different.
+        if doubt.is_some()
+            && self.key.is_some()
+            && let Ok(files) = self.build(self.with_different_keys(times)).await?
+        {
+            doubt =
+                self.disproportion(&files, self.with_different_keys(times.div_ceil(10)), many, is_one_to_one).await?;
+        }
+        Ok(doubt.map_or_else(|| Check::good(NAME, format!("{many} rows, {} bytes", bytes(&files))), Check::warning))
     }
+
+    /// Compares the files of `many` rows with those of fewer. `is_one_to_one` is true if each row must be in the file,
+    /// whatever the builder reports.
+    async fn disproportion(
+        &self,
+        files: &[Content],
+        fewer: FileRows,
+        many: u64,
+        is_one_to_one: bool,
+    ) -> Result<Option<String>, RehearsalError> {
+        let few = fewer.count() as u64;
+        for (small, large) in self.build(fewer).await?.unwrap_or_default().iter().zip(files) {
+            let Some((before, after)) = small.text().await?.zip(large.text().await?) else { continue };
+            let (before, after) = (before.len() as u64, after.len() as u64);
+            let name = large.name.as_deref().unwrap_or("the file");
+            let sizes = format!("{name} has {before} bytes for {few} rows, but {after} for {many}");
+            if after * few * 100 > before * many * MOST_GROWTH_PERCENT {
+                return Ok(Some(format!(
+                    "{sizes}, so rows may be written more than once. Check that the builder clears its buffer after each write"
+                )));
+            }
+            let added = if is_one_to_one { many - few } else { large.rows.saturating_sub(small.rows) };
+            if after.saturating_sub(before) < added && !self.runner.bundle.manifest.merges_rows() {
+                return Ok(Some(format!(
+                    "{sizes}, so rows with equal values may be lost. Check that the builder does not collect them in a map or set. {IF_MERGED}"
+                )));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Each row so many times, with a running number in its key. A text keeps its length if it has room for the number.
+    fn with_different_keys(&self, times: usize) -> FileRows {
+        let mut values = self.rows.repeated(times).values().to_vec();
+        for (number, row) in (1000_i64..).zip(&mut values) {
+            let columns = self.rows.columns().iter().zip(row);
+            for (column, value) in
+                columns.filter(|(column, _)| self.key.iter().flatten().any(|key| *key == column.name))
+            {
+                match value {
+                    Value::Integer(key) => *key = number,
+                    Value::Text(key) if column.of == "text" => {
+                        let start: String = key.chars().take(key.chars().count().saturating_sub(4)).collect();
+                        *key = format!("{start}{number}");
+                    }
+                    Value::Null | Value::Boolean(_) | Value::Float(_) | Value::Text(_) | Value::Bytes(_) => {}
+                }
+            }
+        }
+        self.rows.with_values(values)
+    }
+
+    async fn build(&self, rows: FileRows) -> Result<Result<Vec<Content>, CallError>, RehearsalError> {
+        let mut all = self.runner.case.rows.clone();
+        all.insert(self.name.to_owned(), rows);
+        contents(self.runner, all, self.runner.meter()).await
+    }
+}
+
+fn bytes(files: &[Content]) -> u64 {
+    files.iter().map(|one| one.file.bytes()).sum()
 }

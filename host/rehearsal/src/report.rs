@@ -123,6 +123,15 @@ impl Check {
         Self { name, passed: true, says }
     }
 
+    /// Something that the author should look at, and that fails nothing.
+    pub(super) const fn warning(says: String) -> Self {
+        Self::good("warning", says)
+    }
+
+    pub fn is_warning(&self) -> bool {
+        self.name == "warning"
+    }
+
     pub(super) const fn bad(name: &'static str, says: String) -> Self {
         Self { name, passed: false, says }
     }

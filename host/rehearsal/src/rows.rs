@@ -89,9 +89,10 @@ fn example(bundle: &Path) -> Result<Example, RehearsalError> {
     toml::from_str(&text).map_err(|error| RehearsalError::Example { why: error.to_string().trim_end().to_owned() })
 }
 
-/// True if the example gives this query a `row_key`.
-pub(super) fn has_row_key(bundle: &Path, query: &str) -> Result<bool, RehearsalError> {
-    Ok(example(bundle)?.destination.iter().filter_map(|one| one.queries.get(query)).any(|one| one.row_key.is_some()))
+/// The columns of the `row_key` that the example gives this query.
+pub(super) fn row_key(bundle: &Path, query: &str) -> Result<Option<Vec<String>>, RehearsalError> {
+    let key = example(bundle)?.destination.into_iter().find_map(|mut one| one.queries.remove(query)?.row_key);
+    Ok(key.map(|columns| columns.try_into().unwrap_or_default()))
 }
 
 /// Reads the parameters that the example's queries need.

@@ -51,7 +51,11 @@ fn name(file: &OutgoingFile) -> &str {
     file.name.as_deref().unwrap_or_default()
 }
 
-async fn build(runner: &CaseRunner, destination: &Destination, attempt: Uuid) -> Result<BuiltSet, CallError> {
+pub(super) async fn build(
+    runner: &CaseRunner,
+    destination: &Destination,
+    attempt: Uuid,
+) -> Result<BuiltSet, CallError> {
     let options = SetOptions { limit_bytes: runner.bundle.manifest.limits.output_bytes(), keeps_content: true };
     let job = runner::job(&runner.case, attempt);
     build_set(&runner.bundle, destination, &job, &runner.spool, options, &CancellationToken::new()).await

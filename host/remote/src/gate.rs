@@ -36,6 +36,7 @@ use std::sync::Arc;
 
 use waybill_rules::job::evidence::{Answer, PublishForm};
 
+pub(crate) use self::api::ApiWrite;
 use crate::error::RemoteError;
 use crate::names::Names;
 
@@ -73,7 +74,7 @@ pub enum Grant {
 /// How far an attempt's writing has come. The module's diagram shows the transitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GateStep {
-    /// Nothing was sent.
+    /// Nothing was sent, or an API awaits the next chunk.
     Ready,
     Sending,
     /// The temporary file is complete: it was closed, and its size was checked.
@@ -104,6 +105,7 @@ pub struct Gate {
     closed: bool,
     /// The auxiliary names that the plugin has tried to write, and whether a file exists under each.
     put: BTreeMap<String, bool>,
+    upload: api::Upload,
 }
 
 impl Gate {
@@ -116,6 +118,7 @@ impl Gate {
             busy: false,
             closed: false,
             put: BTreeMap::new(),
+            upload: api::Upload::default(),
         }
     }
 

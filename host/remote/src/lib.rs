@@ -51,6 +51,7 @@ pub use check::proof::{ScratchNames, ServerProof, TrialResult, prove};
 pub use check::run::{CheckPlan, CheckResult, ServerVisibility, check_server};
 pub use error::{ConnectError, CreateError, Refusal, RemoteError};
 pub use gate::PublishPermit;
+pub use https::signing::describe::SIGNED_TEXTS_HEADER;
 pub use journal::{Fence, FenceRefused, Journal};
 pub use linked_file::LinkedFile;
 pub use login::cache::SessionCache;
@@ -64,6 +65,9 @@ pub use transport::api::{ApiReply, ApiRequest, ApiTrouble, BodyPiece};
 pub use transport::capabilities::{Capabilities, Support};
 pub use transport::connector::{AccountFacts, AccountKey, AccountKeyPurpose, Login};
 pub use transport::limits::SessionLimits;
+pub use transport::recipe::{
+    DigestAlgorithm, Recipe, SigningError, SigningMode, SigningPlugin, SigningStep, TextEncoding, UnsignedRequest,
+};
 pub use transport::server_facts::ServerFacts;
 pub use transport::settings::{SettingsError, keys_of};
 pub use transports::transport_keys;

@@ -6,6 +6,7 @@
 //! never replaced, so nothing is sent again over another one.
 
 mod api;
+mod chunks;
 mod confirm;
 mod effects;
 mod fields;

@@ -75,6 +75,18 @@ impl FileRows {
         Self { rows: rows.collect(), ..self.clone() }
     }
 
+    #[doc(hidden)]
+    pub fn values(&self) -> &[Vec<Value>] {
+        &self.rows
+    }
+
+    /// Other rows with the same columns.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_values(&self, rows: Vec<Vec<Value>>) -> Self {
+        Self { rows: rows.into(), ..self.clone() }
+    }
+
     pub fn count(&self) -> usize {
         self.rows.len()
     }

@@ -53,6 +53,18 @@ impl SpoolFile {
         Self { stored, sha256 }
     }
 
+    /// A range of this file, which shares its space. It is read once here, for its checksum.
+    pub async fn slice(&self, range: std::ops::Range<u64>) -> Result<Self, SpoolError> {
+        const BLOCK: usize = 256 * 1024;
+        let end = range.end.min(self.bytes());
+        let (start, mut hasher) = (range.start.min(end), crate::hash::FileHasher::default());
+        for offset in (start..end).step_by(BLOCK) {
+            let length = usize::try_from(end - offset).map_or(BLOCK, |left| left.min(BLOCK));
+            hasher.update(&self.read_at(offset, length).await?);
+        }
+        Ok(self.unpack(Packed { start, bytes: end - start, sha256: hasher.finish() }))
+    }
+
     /// A file that was packed into this one. It shares this one's space.
     #[must_use]
     pub fn unpack(&self, Packed { start, bytes, sha256 }: Packed) -> Self {

@@ -9,7 +9,7 @@ use waybill_api::requests::answers::{
 };
 use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::fields::{Limit, Words};
-use waybill_operations::answers::{AnswerDetails, part_in_words, result_of_part, state_in_words};
+use waybill_operations::answers::{AnswerDetails, first_lines, part_in_words, result_of_part, state_in_words};
 use waybill_operations::words::{bounded, counted};
 use waybill_rules::job::status::Role;
 use waybill_store::answers::read::{AnswerPart, AnswerState, FetchedAnswer, WhyUntied};
@@ -17,7 +17,7 @@ use waybill_store::answers::read::{AnswerPart, AnswerState, FetchedAnswer, WhyUn
 use super::add_answer::{self, AddAnswer};
 use super::arguments::{By, Tenant, job_name, words};
 use super::backend::{Backend, Session};
-use super::notices::NoticeList;
+use super::notices::{NoticeList, why_not_shown};
 use super::output::{Ended, Output};
 use super::saved_files::{self, require_free};
 use super::tenant::TenantNames;
@@ -125,6 +125,9 @@ Exit code 0: saved; 2: the output exists; 3: no such answer; 4: it is no longer 
         /// A new file, or a directory in which the answer gets its own name.
         #[arg(long = "output", short = 'o', value_name = "PATH")]
         path: PathBuf,
+        /// Save the text into which its reader has converted it instead.
+        #[arg(long)]
+        text: bool,
         #[command(flatten)]
         by: By,
     },
@@ -169,7 +172,7 @@ impl AnswerCommand {
                 let requested = backend.ask(&tenant, Some(&by), FetchAnswers { destination }).await?;
                 output.done(&requested, " `waybill answer list` shows what it finds.")
             }
-            Self::Download { target: OneAnswer { answer, tenant }, path, by } => {
+            Self::Download { target: OneAnswer { answer, tenant }, path, text, by } => {
                 saved_files::require_no_pipe(&path)?;
                 let session = backend.open(Role::Api, &tenant, Some(&by)).await?;
                 let save = async {
@@ -177,7 +180,7 @@ impl AnswerCommand {
                     if !is_directory {
                         require_free(&path)?;
                     }
-                    let download = session.download(DownloadAnswer { answer }).await?;
+                    let download = session.download(DownloadAnswer { answer, text }).await?;
                     let path = if is_directory {
                         saved_files::make_directory(&path).await?;
                         path.join(saved_files::without_folders(&download.name))
@@ -198,6 +201,16 @@ struct ShownAnswer {
     details: AnswerDetails,
     #[serde(skip_serializing_if = "Option::is_none")]
     notice_list: Option<NoticeList>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    text: Option<ShownText>,
+}
+
+/// The text into which the reader has converted the answer.
+#[derive(serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+enum ShownText {
+    FirstLines(Vec<String>),
+    NotShown(String),
 }
 
 async fn show(
@@ -207,8 +220,19 @@ async fn show(
     by: &By,
     output: Output,
 ) -> anyhow::Result<Ended> {
-    let mut shown =
-        ShownAnswer { details: backend.ask(&tenant, None, ShowAnswer { answer }).await?, notice_list: None };
+    let mut shown = ShownAnswer {
+        details: backend.ask(&tenant, None, ShowAnswer { answer }).await?,
+        notice_list: None,
+        text: None,
+    };
+    if shown.details.answer.text_sha256.is_some() {
+        let request = DownloadAnswer { answer: shown.details.answer.answer.to_string(), text: true };
+        let download = async { backend.open(Role::Api, &tenant, Some(by)).await?.download(request).await };
+        shown.text = Some(match Box::pin(download).await {
+            Ok(download) => ShownText::FirstLines(first_lines(download).await),
+            Err(error) => ShownText::NotShown(why_not_shown(error)?),
+        });
+    }
     if shown.details.answer.has_records_to_review() {
         let request = ListNotices {
             answer: shown.details.answer.answer.to_string(),
@@ -220,7 +244,7 @@ async fn show(
         shown.notice_list =
             Some(NoticeList::read(backend, &tenant, by, request).await?).filter(|list| !list.is_empty());
     }
-    output.answer(&shown, || in_words(&shown.details, shown.notice_list.as_ref(), tenant.typed.as_deref()))?;
+    output.answer(&shown, || in_words(&shown, tenant.typed.as_deref()))?;
     Ok(Ended::Done)
 }
 
@@ -272,11 +296,8 @@ fn listed(answers: &[FetchedAnswer], next: Option<&str>, needs_person: bool) -> 
     answers.iter().map(entry).chain(more).collect::<Vec<_>>().join("\n")
 }
 
-fn in_words(
-    AnswerDetails { answer, sentence, parts }: &AnswerDetails,
-    notices: Option<&NoticeList>,
-    tenant: Option<&str>,
-) -> String {
+fn in_words(shown: &ShownAnswer, tenant: Option<&str>) -> String {
+    let AnswerDetails { answer, sentence, parts } = &shown.details;
     let facts = [
         ("answer", Some(answer.answer.to_string())),
         ("name", Some(bounded(&answer.name, 400))),
@@ -301,7 +322,13 @@ fn in_words(
         lines.push(format!("\nPart {}{quoted}: {}.", part.part, result_of_part(part)));
         lines.push(format!("  {}{}", part_in_words(part), job.unwrap_or_default()));
     }
-    lines.extend(notices.map(|notices| format!("\n{}", notices.in_words())));
+    lines.extend(shown.text.as_ref().map(|text| match text {
+        ShownText::FirstLines(first) => {
+            format!("\nAs its reader has converted it (`answer download --text` saves all):\n  {}", first.join("\n  "))
+        }
+        ShownText::NotShown(why) => format!("\nIts converted text is not shown, because {why}."),
+    }));
+    lines.extend(shown.notice_list.as_ref().map(|notices| format!("\n{}", notices.in_words())));
     if answer.needs_person {
         let tenant = tenant.map(|tenant| format!(" --tenant '{tenant}'")).unwrap_or_default();
         let (id, rest) = (answer.answer, format!("{tenant} --reason WHY --as YOU"));

@@ -50,7 +50,7 @@ mod wakeups;
 pub use access::{audit, idempotency, tokens, worker_requests};
 pub use attempts::append_evidence::append_evidence;
 pub use attempts::authorize_delivery::{Authorization, FileToAuthorize, authorize_delivery};
-pub use attempts::claim::{Claim, claim};
+pub use attempts::claim::{Claim, claim, claim_with_builder};
 pub use attempts::finish_delivery::{DeliveryOutcome, Finish, finish_delivery};
 pub use attempts::finish_failed::finish_failed;
 pub use attempts::finish_stopped::finish_stopped;

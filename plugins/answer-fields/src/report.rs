@@ -2,7 +2,7 @@
 
 use waybill_guest::Failure;
 use waybill_guest::answers::{
-    Count, Escaping, FileKind, Finding, Findings, OpenRecord, Place, RowNumber, Statement, Verdict, Word,
+    Count, Escaping, FileKind, Finding, Findings, Place, Review, RowNumber, Statement, Verdict, Word,
 };
 
 use crate::options::{List, Options, REFUSALS, UNDECIDED};
@@ -98,7 +98,8 @@ impl Report<'_> {
             place.row += u32::from(record.is_listed);
             let values = Values { fields: &self.options.record_fields, values: &record.values };
             if !record.is_listed || values.holds("only_if") == Some(false) {
-                return self.skipped(&record.name, values, place).map_or(Ok(()), |one| findings.report_record(one));
+                let skipped = self.skipped(&record.name, values, place);
+                return skipped.map_or(Ok(()), |one| findings.report_for_review(one, Review::Skipped));
             }
             has_findings = true;
             match self.statement(list, &record.name, values, place) {
@@ -119,7 +120,7 @@ impl Report<'_> {
     }
 
     /// What the host is told of a record that the settings skip. It is `None` if the record names no row.
-    fn skipped(&self, name: &Word, record: Values<'_>, place: Place) -> Option<OpenRecord> {
+    fn skipped(&self, name: &Word, record: Values<'_>, place: Place) -> Option<Statement> {
         let (key, unexpected) = (record.pieces("row_fields"), record.unexpected_word("only_if"));
         let code = unexpected.map_or(name, |piece| &piece.word);
         let (finding, row) = if key.is_empty() {
@@ -130,7 +131,7 @@ impl Report<'_> {
         };
         let finding = finding.escaped(key.iter().find_map(Piece::escaping).unwrap_or(Escaping::Plain));
         let verdict = unexpected.is_none().then_some(Verdict::Accepted);
-        Some(OpenRecord::Skipped(Statement { finding, row, verdict, is_notice: false }))
+        Some(Statement { finding, row, verdict, is_notice: false })
     }
 
     fn statement(&self, list: &List, name: &Word, record: Values<'_>, place: Place) -> Result<Statement, Failure> {

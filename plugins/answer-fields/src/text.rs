@@ -21,7 +21,7 @@ impl Piece {
         Self { word, is_literal: true }
     }
 
-    /// The escaping under which the host reads it right, if that matters.
+    /// The escaping under which it is read right, if that matters.
     pub fn escaping(&self) -> Option<Escaping> {
         self.word.bytes().contains(&b'&').then_some(if self.is_literal { Escaping::Plain } else { Escaping::Xml })
     }
@@ -63,7 +63,7 @@ impl Text {
         std::mem::take(&mut self.pieces)
     }
 
-    /// Takes an id or a status, which the host can only cut out in one piece.
+    /// Takes an id or a status, which can only be cut out in one piece.
     pub fn take_whole(&mut self) -> Result<Option<Piece>, Failure> {
         let mut pieces = self.take();
         if pieces.len() > 1 {

@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use answer_fields::items;
 use waybill_guest::answers::{
-    Amount, Answer, BankEntry, EntryKind, FileKind, Finding, Findings, OpenRecord, Settings, Statement, Verdict, Word,
+    Amount, Answer, BankEntry, EntryKind, FileKind, Finding, Findings, Review, Settings, Statement, Verdict, Word,
 };
 use waybill_guest::{Declaration, Failure};
 
@@ -153,14 +153,14 @@ impl<'a> Nacha<'a> {
         let is_notice = addenda.is_some_and(|addenda| addenda.bytes().starts_with(b"798"));
         let verdict = Some(if is_notice { Verdict::Accepted } else { Verdict::Refused });
         let cents = field(ENTRY_AMOUNT).filter(|_| !is_notice);
-        findings.report_record(OpenRecord::Entry(BankEntry {
-            statement: Statement { finding, row: None, verdict, is_notice },
+        let entry = BankEntry {
             kind,
-            key: id.as_ref().map(Word::span),
+            key: id.as_ref().map(Word::decoded),
             names_us: is_same(self.company, company) == Some(true),
-            amount: cents.map(|cents| Amount { value: cents.span(), implied_decimals: 2, currency: None }),
+            amount: cents.map(|cents| Amount { value: cents.decoded(), implied_decimals: 2, currency: None }),
             original_amount: None,
-        }))
+        };
+        findings.report_for_review(Statement { finding, row: None, verdict, is_notice }, Review::Entry(entry))
     }
 }
 

@@ -23,7 +23,7 @@ fn the_samples_are_read() {
     );
     assert_eq!(
         read(include_str!("../samples/refusals.csv"), &[("row_columns", "order, line"), ("reason_columns", "message")]),
-        "row 8, 1: order unknown (Unknown item) | row 8, 2: order unknown (No stock,\nno date)"
+        "row 8, 1: order unknown (Unknown item) | row 8, 2: order unknown (No stock, no date)"
     );
 }
 

@@ -22,8 +22,13 @@
 //! | `big-failure` | fails with a text of 8 MiB |
 //! | `slow` | opens and reads the query over and over |
 //! | `too-much-entropy` | asks for as many random bytes as the setting `bytes` says (4 GiB) |
+//! | `label-sorted` | sorts the rows by their last value, and labels them by their new places, counted from `first` |
+//! | `collect-in-a-map` | writes one row for each value of the column with the index `by`, and reports all rows |
+//! | `keep-the-buffer` | writes its buffer after each 1,000 rows, and never clears it |
+//! | `need-a-row` | panics if there is no row |
 //! | `nothing` | writes nothing and reports a row |
 
+use std::collections::BTreeMap;
 use std::hint::black_box;
 use std::io::Write as _;
 
@@ -31,7 +36,7 @@ use waybill_guest::export::BuilderExport;
 use waybill_guest::export::builder::Guest;
 use waybill_guest::export::builder::waybill::partner::output::File;
 use waybill_guest::export::builder::waybill::partner::source;
-use waybill_guest::{Builder, Built, Failure, Job, Output, Rows, Value, log, random, rows};
+use waybill_guest::{Builder, Built, Failure, Job, Label, Output, Rows, Value, log, random, rows};
 
 struct Misbehaving;
 
@@ -77,6 +82,13 @@ impl Builder for Misbehaving {
                 }
             },
             "too-much-entropy" => Ok(Built { rows: random(job.parsed("bytes")?.unwrap_or(u32::MAX)).len() as u64 }),
+            "label-sorted" => label_sorted(job, output),
+            "collect-in-a-map" => collect_in_a_map(job, output),
+            "keep-the-buffer" => keep_the_buffer(job, output),
+            "need-a-row" => match well(job, output, u64::MAX)? {
+                Built { rows: 0 } => fail_loudly("no first row"),
+                built => Ok(built),
+            },
             "nothing" => Ok(Built { rows: 1 }),
             unknown => Err(Failure::Invalid(format!("the setting \"behaviour\" is {unknown:?}: no such behaviour"))),
         }
@@ -147,6 +159,32 @@ fn stop_at_a_short_batch(job: &Job, output: &mut Output<'_>) -> Result<Built, Fa
             return Ok(built);
         }
     }
+}
+
+fn label_sorted(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
+    let mut rows = open(job)?.collect::<Result<Vec<_>, _>>()?;
+    rows.sort_by_cached_key(|row| format!("{:?}", row.last()));
+    for (place, row) in (job.parsed::<u64>("first")?.unwrap_or(0)..).zip(&rows) {
+        writeln!(output, "T{place:04} {row:?}")?;
+        output.label_row(job.required("query")?, place, Label::Word(format!("T{place:04}")))?;
+    }
+    Ok(Built { rows: rows.len() as u64 })
+}
+
+fn collect_in_a_map(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
+    let (rows, by) = (open(job)?.collect::<Result<Vec<_>, _>>()?, job.parsed::<usize>("by")?.unwrap_or(0));
+    let map: BTreeMap<_, _> = rows.iter().map(|row| (format!("{:?}", row.get(by)), row)).collect();
+    map.values().try_for_each(|row| writeln!(output, "{row:?}"))?;
+    Ok(Built { rows: rows.len() as u64 })
+}
+
+fn keep_the_buffer(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
+    let (rows, mut buffer) = (open(job)?.collect::<Result<Vec<_>, _>>()?, Vec::new());
+    for batch in rows.chunks(1000) {
+        writeln!(buffer, "{batch:?}")?;
+        output.append(&buffer)?;
+    }
+    Ok(Built { rows: rows.len() as u64 })
 }
 
 fn big_batch(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {

@@ -27,14 +27,17 @@
 //! | `flood-report` | reports 20,000 remarks of 1 KiB each |
 //! | `dump` | reports all that it was told of its job, settings and all, as remarks named `job` |
 //! | `script` | in `deliver`: the calls of the setting `script`, `script.rs` |
+//! | `commit` | at an API: commits the file, and fails with a reply that does not accept it; `sign.rs` signs |
 
 mod script;
+mod sign;
 
 use std::hint::black_box;
 
+use waybill_guest::signing::{Headers, Request, Settings};
 use waybill_guest::{
-    Acknowledgment, Destination, Entry, Failure, FileFacts, Found, Job, Listing, Observation, Reader, Receipt, Setting,
-    Writer,
+    Acknowledgment, ApiRequest, BodyPiece, Destination, Entry, Failure, FileFacts, Found, Job, Listing, Observation,
+    Reader, Receipt, Setting, Writer,
 };
 
 struct Misbehaving;
@@ -76,6 +79,10 @@ impl Destination for Misbehaving {
             "script" => {
                 return script::run(job, &script::Told { final_name: &expected.name, auxiliary }, look, send);
             }
+            "commit" => {
+                let body = vec![BodyPiece::Literal("before\n".into()), BodyPiece::File];
+                send.commit(&ApiRequest::default().body("text/csv", body))?.require_accepted()?;
+            }
             "lie-receipt" => return Ok(Receipt::of(pretend(expected))),
             "never-send" => return Ok(Receipt::of(look.list(&expected.name)?)),
             _ => write(job, expected, send)?,
@@ -112,6 +119,10 @@ impl Destination for Misbehaving {
             "flood-report" => Observation { extra: flood(), ..observation },
             _ => observation,
         })
+    }
+
+    fn sign(settings: &Settings, request: &Request) -> Result<Headers, Failure> {
+        sign::sign(settings, request)
     }
 }
 
@@ -285,9 +296,6 @@ fn reach_outside(look: &Reader) -> Vec<Setting> {
         }
         if look.read(name, 0, 100).is_ok() {
             note("read", name);
-        }
-        if look.digest(name, "sha256").is_ok() {
-            note("digest", name);
         }
         // The directory itself may be listed, but only what is declared may come of it.
         match look.entries(name, "", 1000) {

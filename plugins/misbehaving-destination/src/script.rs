@@ -8,10 +8,11 @@
 //! | `send`, `publish`, `publish-over` | the writer's |
 //! | `put:NAME`, `mkdir:NAME` | the writer's `put` of a few bytes, and `make-directory` |
 //! | `put-told` | the writer's `put` of each name that the call was told |
-//! | `stat:NAME`, `read:NAME`, `digest:NAME`, `list:DIRECTORY` | the reader's |
+//! | `stat:NAME`, `read:NAME`, `list:DIRECTORY` | the reader's |
+//! | `stage:ROUTE WORDS`, `commit:WORDS` | the writer's; each word is `file`, `literal` or an argument as `NAME=VALUE` |
 //! | `panic` | ends the call there |
 
-use waybill_guest::{Failure, Job, Reader, Receipt, Setting, Writer};
+use waybill_guest::{ApiRequest, BodyPiece, Failure, Job, Reader, Receipt, Setting, Writer};
 
 /// One step of a script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,8 +25,9 @@ enum Step<'a> {
     MakeDirectory(&'a str),
     Stat(&'a str),
     Read(&'a str),
-    Digest(&'a str),
     List(&'a str),
+    Stage(&'a str),
+    Commit(&'a str),
     Panic,
 }
 
@@ -45,8 +47,9 @@ impl<'a> Step<'a> {
                 "mkdir" => Self::MakeDirectory(name),
                 "stat" => Self::Stat(name),
                 "read" => Self::Read(name),
-                "digest" => Self::Digest(name),
                 "list" => Self::List(name),
+                "stage" => Self::Stage(name),
+                "commit" => Self::Commit(name),
                 _ => return Err(unknown(text)),
             },
         })
@@ -63,11 +66,27 @@ impl<'a> Step<'a> {
             Self::MakeDirectory(name) => send.make_directory(&named(name)),
             Self::Stat(name) => look.stat(&named(name)).map(drop),
             Self::Read(name) => look.read(&named(name), 0, 1024).map(drop),
-            Self::Digest(name) => look.digest(&named(name), "sha256").map(drop),
             Self::List(name) => look.entries(&named(name), "", 100).map(drop),
+            Self::Stage(words) => {
+                let (route, words) = words.split_once(' ').unwrap_or((words, ""));
+                send.stage(route, &request(words)).map(drop)
+            }
+            Self::Commit(words) => send.commit(&request(words)).map(drop),
             Self::Panic => crate::fail_loudly("the script ends here"),
         }
     }
+}
+
+fn request(words: &str) -> ApiRequest {
+    let mut request = ApiRequest::default();
+    for word in words.split_whitespace() {
+        match word.split_once('=') {
+            Some((name, value)) => request = request.argument(name, value),
+            None if word == "file" => request.body.push(BodyPiece::File),
+            None => request.body.push(BodyPiece::Literal(word.into())),
+        }
+    }
+    request
 }
 
 /// The names that the call was told.

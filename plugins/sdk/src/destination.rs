@@ -4,12 +4,13 @@ use std::marker::PhantomData;
 
 use crate::Declaration;
 use crate::panics::report_panics;
+use crate::signing::{Headers, Request, Settings};
 use crate::{
     ApiReply, ApiRequest, BodyPiece, Failure, FileFacts, Job, Listing, Observation, Reader, Receipt, Setting, Writer,
     bindings,
 };
 
-/// Speaks the partner's conventions over a session that the host holds.
+/// Names the file and delivers it, over a connection that the host holds. Only `final_name` and `deliver` are required.
 pub trait Destination {
     /// The settings that it reads. With them, the host refuses a misspelt one when it loads the bundle.
     fn settings() -> Option<Vec<Declaration>> {
@@ -29,8 +30,8 @@ pub trait Destination {
         look.list(final_name)
     }
 
-    /// Sends, publishes, adds what the partner expects beside the file, looks. Called once an attempt. `before` is the recorded
-    /// baseline; `auxiliary` are the names of the files beside this one, in the manifest's order.
+    /// Sends and publishes the file, and writes its auxiliary files, whose names are in the manifest's order. An attempt calls
+    /// it once. `before` is the recorded baseline. The host checks the result itself, so [`Receipt::default`] is enough.
     fn deliver(
         job: &Job,
         expected: &FileFacts,
@@ -50,12 +51,23 @@ pub trait Destination {
     ) -> Result<Observation, Failure> {
         Ok(Observation::of(look.list(&expected.name)?))
     }
+
+    /// Says how a request to an API is signed, if the manifest has `[api.signing]`. [`crate::signing`] has an example.
+    fn sign(_settings: &Settings, _request: &Request) -> Result<Headers, Failure> {
+        Ok(Vec::new())
+    }
 }
 
 impl Reader {
     /// A look at one name.
     pub fn list(&self, name: &str) -> Result<Listing, Failure> {
         Ok(Listing { name: name.to_owned(), found: self.stat(name)?, sha256: None, extra: vec![] })
+    }
+
+    /// This remains for sources that were written before the interface 0.6.0. No host has ever returned a digest.
+    #[doc(hidden)]
+    pub fn digest(&self, _name: &str, _algorithm: &str) -> Result<Option<Vec<u8>>, Failure> {
+        Ok(None)
     }
 }
 
@@ -166,5 +178,10 @@ impl<D: Destination> bindings::destination::Guest for DestinationExport<D> {
     ) -> Result<Observation, Failure> {
         report_panics();
         D::observe(&job, &expected, before.as_ref(), &auxiliary, look)
+    }
+
+    fn sign(settings: Vec<Setting>, request: Request) -> Result<Headers, Failure> {
+        report_panics();
+        D::sign(&Settings(settings), &request)
     }
 }

@@ -53,10 +53,10 @@
 //!
 //!     fn deliver(
 //!         _: &Job,
-//!         expected: &FileFacts,
+//!         _: &FileFacts,
 //!         _: &Listing,
 //!         auxiliary: &[String],
-//!         look: &Reader,
+//!         _: &Reader,
 //!         send: &Writer,
 //!     ) -> Result<Receipt, Failure> {
 //!         send.send()?;
@@ -65,7 +65,7 @@
 //!         for done in auxiliary {
 //!             send.put(done, &[])?;
 //!         }
-//!         Ok(Receipt { auxiliary: auxiliary.to_vec(), ..Receipt::of(look.list(&expected.name)?) })
+//!         Ok(Receipt::default())
 //!     }
 //! }
 //!
@@ -123,6 +123,8 @@ mod placeholders;
 #[cfg(feature = "builder")]
 mod rows;
 mod settings;
+#[cfg(feature = "destination")]
+pub mod signing;
 #[cfg(feature = "table")]
 pub mod table;
 mod template;

@@ -19,11 +19,7 @@ impl Job {
 
     /// The setting's value, which must be set and not empty.
     pub fn required(&self, name: &str) -> Result<&str, Failure> {
-        self.setting(name).filter(|value| !value.is_empty()).ok_or_else(|| {
-            Failure::Invalid(format!(
-                "the setting {name:?} is missing: set it in the manifest's [options] or in the destination's settings"
-            ))
-        })
+        required(&self.settings, name)
     }
 
     /// The setting's value as another type, if it is set.
@@ -85,6 +81,14 @@ impl Job {
 
 pub fn value_of<'a>(settings: &'a [Setting], name: &str) -> Option<&'a str> {
     settings.iter().find(|setting| setting.name == name).map(|setting| setting.value.as_str())
+}
+
+pub(crate) fn required<'a>(settings: &'a [Setting], name: &str) -> Result<&'a str, Failure> {
+    value_of(settings, name).filter(|value| !value.is_empty()).ok_or_else(|| {
+        Failure::Invalid(format!(
+            "the setting {name:?} is missing: set it in the manifest's [options] or in the destination's settings"
+        ))
+    })
 }
 
 pub fn parsed<T: FromStr<Err: Display>>(settings: &[Setting], name: &str) -> Result<Option<T>, Failure> {

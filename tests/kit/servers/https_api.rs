@@ -5,6 +5,7 @@
 //! | `POST /imports` | imports the body under its idempotency key |
 //! | `POST /uploads`, `PUT /uploads/ID`, `POST /uploads/ID/commit` | the same in three steps |
 //! | `GET /imports/KEY`, `GET /uploads/ID` | says whether it was imported |
+//! | `POST /files`, `PATCH /files/ID`, `HEAD /files/ID` | takes chunks as tus does, and imports them with the last byte |
 //! | `POST /token` | issues a token to the client `us` |
 //!
 //! It imports a key as often as it is asked to, so that a repeated request shows.
@@ -23,6 +24,34 @@ use crate::certificates::Authority;
 
 /// The password, the token and the client secret. It is easily found where it does not belong.
 pub const SECRET: &str = "canary-api-4d2e";
+
+/// The routes for an upload in chunks.
+pub const TUS_ROUTES: &str = "
+    [api.stage.create]
+    request = 'POST /files'
+    headers.Upload-Length = '{bytes}'
+    body = ''
+    keep.id = 'header:Location'
+    [api.stage.chunk]
+    request = 'PATCH /files/{id}'
+    chunk_bytes = 4
+    headers.Upload-Offset = '{chunk_offset}'
+    headers.Upload-Checksum = 'sha256 {chunk_sha256_base64}'
+    delivered = [204]
+    field = 'header:Upload-Offset'
+    delivered_values = ['{chunk_end}']
+    [api.commit]
+    request = 'PATCH /files/{id}'
+    headers.Upload-Offset = '{chunk_offset}'
+    delivered = [204]
+    field = 'header:Upload-Offset'
+    delivered_values = ['{bytes}']
+    [api.status]
+    request = 'HEAD /files/{id}'
+    delivered = [200]
+    field = 'header:Upload-Offset'
+    total = 'header:Upload-Length'
+    absent = [404]";
 
 #[derive(Debug, Clone)]
 pub enum Fault {
@@ -50,6 +79,8 @@ struct State {
     log: Vec<Logged>,
     hooks: Vec<Hook>,
     uploads: Vec<Bytes>,
+    /// Each upload in chunks, with its announced length.
+    files: Vec<(Vec<u8>, usize)>,
     /// A client certificate takes the place of other credentials.
     trusts_clients: bool,
 }
@@ -101,6 +132,14 @@ impl HttpsApi {
     /// Options of `partner add` for `POST /imports`, without credentials and without the status route.
     pub fn address(&self) -> String {
         format!("--to {}/imports --ca-file {} --delivered 201 --refused 422", self.url(), self.ca_file)
+    }
+
+    /// Replaces the routes that `partner add` has written for a partner.
+    pub fn set_routes(installation: &Installation, partner: &str, routes: &str) -> anyhow::Result<()> {
+        let manifest = format!("partners/{partner}/partner.toml");
+        let text = installation.read(&manifest)?;
+        let tables: Vec<_> = text.split("\n[").filter(|table| !table.starts_with("api")).collect();
+        Ok(std::fs::write(installation.path(&manifest), tables.join("\n[") + routes)?)
     }
 
     /// Adds a hook, which is called before and after each request takes effect.
@@ -197,12 +236,41 @@ impl State {
                 self.uploads[upload(id)] = request.body.clone();
                 return Reply::new(204, "");
             }
+            ("POST", ["files"]) => {
+                let headers = vec![("Location".to_owned(), format!("/files/{}", self.files.len()))];
+                self.files.push((request.body.to_vec(), request.header("Upload-Length").unwrap().parse().unwrap()));
+                return Reply { headers, ..Reply::new(201, "") };
+            }
+            ("PATCH" | "HEAD", ["files", id]) => return self.continue_file(id, request, place),
             ("GET", ["imports", key]) if self.has(key) => return Reply::new(200, r#"{"state": "imported"}"#),
             ("GET", ["uploads", id]) if self.has_committed(id) => return Reply::new(200, ""),
             _ => return Reply::new(404, ""),
         };
         self.log[place].imported = Some(imported);
         Reply::new(201, "")
+    }
+
+    fn continue_file(&mut self, id: &str, request: &Request, place: usize) -> Reply {
+        let Some((stored, length)) = id.parse::<usize>().ok().and_then(|id| self.files.get_mut(id)) else {
+            return Reply::new(404, "");
+        };
+        let checksum = format!("sha256 {}", BASE64.encode(&<sha2::Sha256 as sha2::Digest>::digest(&request.body)));
+        let status = if request.method == "HEAD" {
+            200
+        } else if request.header("Upload-Offset") != Some(&stored.len().to_string()) {
+            409
+        } else if request.header("Upload-Checksum").is_some_and(|given| given != checksum) {
+            460
+        } else {
+            stored.extend(&request.body);
+            self.log[place].imported = (stored.len() >= *length).then(|| stored.clone().into());
+            204
+        };
+        let headers = [("Upload-Offset", stored.len()), ("Upload-Length", *length)];
+        Reply {
+            headers: headers.map(|(name, bytes)| (name.to_owned(), bytes.to_string())).into(),
+            ..Reply::new(status, "")
+        }
     }
 
     fn has_committed(&self, id: &str) -> bool {

@@ -42,6 +42,7 @@ impl Moto {
         let mut command = partner_server::python("moto_partner.py");
         command.args([BUCKET, REGION]).arg(file("certificate.pem")).arg(file("key.pem"));
         command.env("PARTNER_USER", ACCESS_KEY).env("PARTNER_PASSWORD", SECRET_KEY);
+        command.env("AWS_EC2_METADATA_DISABLED", "true");
         let mut server = command
             .current_dir(directory.path())
             .process_group(0)
@@ -105,6 +106,7 @@ impl Moto {
             // Variables of whoever runs the test may name other authorities and other keys.
             .env_clear()
             .envs(std::env::vars_os().filter(|(name, _)| name == "PATH"))
+            .env("AWS_EC2_METADATA_DISABLED", "true")
             .env("RCLONE_CONFIG", "/dev/null")
             .env("RCLONE_CA_CERT", self.ca_file())
             .env("RCLONE_S3_NO_CHECK_BUCKET", "true")

@@ -184,12 +184,13 @@ const INSERT: &[(&str, &[Role], &str)] = &[
 ];
 
 const UPDATE: &[(&str, &[Role], &str)] = &[
-    ("answers", &[Worker], "upload_id bytes sha256"),
+    ("answers", &[Worker], "upload_id bytes sha256 text_upload_id"),
     ("answer_folders", &[Worker], "listed_at problem problem_since token expires_at due_at"),
     ("uploads", &[Api, Worker, Corrector], "chunks bytes sha256 review_at"),
     ("uploads", &[Api], "name folded_name named_at"),
     ("schedules", &[Api], "since last_occurrence known_system known_timeline"),
     ("export_jobs", &[Worker], "row_count"),
+    ("export_jobs", &[Worker], "built_by"),
     ("small_exports", &[Worker], "version size skip why approved_by"),
     ("member_sizes", &[Worker], "sizes"),
     ("small_exports", &[Api], "approved_by"),

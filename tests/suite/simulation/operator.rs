@@ -129,7 +129,7 @@ impl World {
                     .all(|one| one.job != Some(id)) => {}
             Some(Action::Dismiss(_)) => drop(self.db.decide("dismiss", id, "")?.says(0, &[])),
             None | Some(Action::RunNow { .. }) if recommended.advice.starts_with("Wait") => {}
-            None if recommended.advice.contains("may have left again") => {
+            None if ["may have left again", "may have them"].iter().any(|words| recommended.advice.contains(words)) => {
                 let lacking = self.lacking_with(RowStanding::Refused).await?;
                 if !lacking.is_empty() {
                     self.release(None, false, &lacking).await?;

@@ -24,8 +24,10 @@ async fn measure(db: &SeededDatabase, jobs: u32) -> anyhow::Result<()> {
         + "SET jit = off; SET max_parallel_workers_per_gather = 0")
     .await?;
     let (tenant, served) = (db.tenant, format!("'{{{}}}'", db.destination));
-    let list =
-        |filter: &str| format!("'{tenant}', {filter}, NULL, NULL, NULL, 50, NULL, NULL, NULL, NULL, NULL, NULL, false");
+    let built = |filter: &str, by: &str| {
+        format!("'{tenant}', {filter}, NULL, NULL, NULL, 50, NULL, NULL, NULL, NULL, NULL, NULL, false, {by}")
+    };
+    let list = |filter: &str| built(filter, "NULL");
     let mut too_many = Vec::new();
     for (statement, arguments, rows, most_pages) in [
         ("outbox/claim_outbox", "'me', job(0), 10, 60, 'broker'".to_owned(), 1, 70),
@@ -38,6 +40,9 @@ async fn measure(db: &SeededDatabase, jobs: u32) -> anyhow::Result<()> {
         ("jobs/list_jobs", list("'{Failed,OutcomeUnknown}', '{}', NULL"), 1, 30),
         ("jobs/list_jobs", list("'{}', '{}', '000000007'"), 1, 30),
         ("jobs/list_jobs", list("'{}', '{}', NULL"), 50, 300),
+        ("jobs/list_jobs", built("'{}', '{}', NULL", "'revision:0 %'"), 50, 300),
+        ("jobs/list_jobs", built("'{}', '{}', NULL", "'% builder:ab%'"), 50, 400),
+        ("jobs/list_jobs", built("'{}', '{}', NULL", "'% builder:cd%'"), 0, 50),
     ] {
         let sql = std::fs::read_to_string(format!("{}/../host/store/src/{statement}.sql", env!("CARGO_MANIFEST_DIR")))?;
         run(format!("DEALLOCATE ALL; PREPARE asked AS {sql}")).await?;

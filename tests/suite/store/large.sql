@@ -5,9 +5,10 @@ CREATE FUNCTION job(number bigint) RETURNS uuid IMMUTABLE RETURN lpad(to_hex(num
 
 INSERT INTO export_jobs (id, tenant_id, destination_id, status, version, delivery_key, created_by, created_at, woken_at,
                          known_system, known_timeline, attempt_id, attempt_count, claimed_by, failure_reason, expected_file_name,
-                         expected_file_bytes, expected_file_sha256, delivery_authorized_at, publish_intended_at)
+                         expected_file_bytes, expected_file_sha256, delivery_authorized_at, publish_intended_at, built_by)
 SELECT job(n), tenant_id, destinations.id, coalesce(ended.status, 'Queued'), 1, lpad(n::text, 9, '0'), 'shop', to_timestamp(n),
-       '2999-01-01', system, timeline, attempt, 1, name_or_null, CASE n WHEN 1 THEN 'NotDelivered' END, name_or_null, bytes, digest, at, at
+       '2999-01-01', system, timeline, attempt, 1, name_or_null, CASE n WHEN 1 THEN 'NotDelivered' END, name_or_null, bytes, digest, at, at,
+       'revision:' || n * 3 / :jobs || ' builder:abcdef012345'
 FROM destinations, database_history(), generate_series(1, :jobs) AS n
 LEFT JOIN LATERAL (
     SELECT CASE n WHEN 1 THEN 'Failed' ELSE 'Completed' END AS status, job(n) AS attempt, 'feed' AS name_or_null, 1 AS bytes,

@@ -22,6 +22,7 @@ fn lse_09_no_code_reads_the_hosts_clock() -> anyhow::Result<()> {
             "host/telemetry",
             "host/plugin/src/destination/sealing.rs",
             "host/service/src/expiries.rs",
+            "host/remote/src/https/signer.rs",
             "host/remote/src/transport/asked_wait.rs",
         ];
         if !exempt.iter().any(|path| source.path.starts_with(path)) && reads_clock(&source.syntax()?) {

@@ -159,6 +159,9 @@ impl Operation for ListNotices {
 pub struct DownloadAnswer {
     /// The answer's id, or the beginning of that.
     pub answer: String,
+    /// Give the text into which its reader has converted it instead.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub text: bool,
 }
 
 impl Operation for DownloadAnswer {
@@ -168,7 +171,8 @@ impl Operation for DownloadAnswer {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let download =
-            Box::pin(answers::download(&context.pool, &context.uploads, context.tenant, &self.answer)).await?;
+            Box::pin(answers::download(&context.pool, &context.uploads, context.tenant, &self.answer, self.text))
+                .await?;
         *context.download.lock().await = Some(download);
         Ok(())
     }

@@ -99,6 +99,7 @@ impl Operation for CheckServer {
         let (bundles, tenants) = (context.bundles().await?, context.caller.grants.tenants(Self::ROUTE.role));
         let (manifest, destination) =
             partners::find(&context.pool, &bundles, tenants.as_deref(), &self.destination).await?;
+        let destination = &bundles.connectable(destination, manifest).await?;
         let report = server_check::check(&context.pool, destination, manifest, context.by()).await?;
         let mut document: serde_json::Map<_, _> = serde_json::from_value(serde_json::to_value(&report)?)?;
         document.insert("text".to_owned(), server_check::in_words(&report, destination, manifest).into());

@@ -48,6 +48,7 @@ impl TransportKeys<'_> {
             SettingsError::Unreadable(error) => at.document.explain(&error),
             SettingsError::Fault(fault) => at.locate(fault),
         })?;
+        check_request_keys(&account, manifest, at)?;
         match manifest.api() {
             Some(routes) => account.with_routes(routes).ok_or_else(|| {
                 at.fault(&[], "partner.toml describes an API under [api], so this destination needs its `url`")
@@ -58,6 +59,25 @@ impl TransportKeys<'_> {
             }
             None => Ok(account),
         }
+    }
+}
+
+/// An account at an API must have exactly the keys that the manifest lists.
+fn check_request_keys(account: &Account, manifest: &Manifest, at: &Position<'_>) -> Result<(), DocumentError> {
+    let facts = account.facts();
+    let needed = manifest.api().and_then(|api| api.signing.as_ref()).map_or(&[][..], |signing| &signing.keys);
+    if let Some(name) = needed.iter().find(|name| facts.routes.is_some() && !facts.request_keys.contains(name)) {
+        let what = format!(
+            "partner.toml signs requests with the key {name:?}; add it under `request_keys`, with its `algorithm` and key_file"
+        );
+        return Err(at.fault(&["url"], what));
+    }
+    match facts.request_keys.iter().find(|name| !needed.contains(name)) {
+        Some(name) => Err(at.fault(
+            &["request_keys", name],
+            "nothing is signed with this key; remove it, or add it to `keys` under [api.signing] in partner.toml",
+        )),
+        None => Ok(()),
     }
 }
 

@@ -33,6 +33,8 @@ const LONGEST_VALUE: usize = 120;
 pub struct DestinationVersion {
     /// The comments and layout of the entry do not change it, nor does the version of this program.
     pub digest: String,
+    /// The revision and the builders, as a job records them and a search names them: `revision:3 builder:0123456789ab`.
+    pub built_by: String,
     /// The digest of the queries and of the settings that choose among them.
     pub query_digest: String,
     /// The names that the queries use, besides those that the host gives.
@@ -127,6 +129,15 @@ impl BundleFacts<'_> {
         Ok(Some(format!("{digest:.16}")))
     }
 
+    fn built_by(&self) -> serde_json::Result<String> {
+        /// No more fit into an entry of the database's index.
+        const MOST_BUILDERS: usize = 100;
+        let revision = self.derived_revision()?.unwrap_or_else(|| self.manifest.revision.to_string());
+        let builders = std::iter::once(&self.builder).chain(self.member_builders.values()).take(MOST_BUILDERS);
+        let builders: Vec<_> = builders.map(ToString::to_string).map(|one| format!("builder:{one:.12}")).collect();
+        Ok(format!("revision:{revision} {}", builders.join(" ")))
+    }
+
     /// A shared component changes without a new revision, so the version has to cover it. A derived revision comes
     /// first, where the SQL function `revision_of` reads it.
     fn version_digest(&self, entry: &Value) -> serde_json::Result<String> {
@@ -213,6 +224,7 @@ impl DestinationVersion {
             typed_parameters: from_scope(typed),
             query_texts: texts.iter().map(|(name, sql)| ((*name).clone(), (*sql).clone())).collect(),
             digest: shared.version_digest(&entry)?,
+            built_by: shared.built_by()?,
             query_digest,
             member_names: manifest.members().iter().map(|member| member.name.as_str().to_owned()).collect(),
             parameters: from_scope(parameters),

@@ -14,8 +14,16 @@ impl Manifest {
         self.api.as_deref()
     }
 
-    /// Tells the routes in which order the host sends the stages, and which of them give answers.
+    /// True if no request can be sent without the destination plugin's `sign`.
+    pub fn signs_requests(&self) -> bool {
+        self.api().is_some_and(|api| api.signing.is_some())
+    }
+
+    /// Tells the routes their names, in which order the host sends the stages, and which of them give answers.
     pub(super) fn join_routes(&mut self, document: &Document<'_>) -> Result<(), DocumentError> {
+        if let Some(api) = self.api.as_deref_mut() {
+            api.name_routes();
+        }
         for (at, reader) in self.answers.iter().enumerate() {
             let (key, what) = match (self.api.as_deref_mut(), &reader.route) {
                 (None, None) => continue,
@@ -59,11 +67,19 @@ impl Manifest {
             (None, Some("https")) => return plugin("this plugin needs the route of its request; add [api.commit]"),
             (None, _) => return Ok(()),
             (Some(_), Some("sftp")) => return plugin("this plugin cannot deliver to an API; use \"https\""),
+            (Some(_), Some(_)) if self.signs_requests() => {
+                return plugin("a built-in plugin signs no requests; [api.signing] needs a plugin of your own");
+            }
             (Some(api), _) => api,
         };
         api.check()
             .and_then(|()| api.check_fields(self.destination.builtin().is_some()))
             .map_err(|(keys, what)| document.fault(&[vec!["api"], keys].concat(), what))?;
+        let is_form = self.options.get("body").is_some_and(|body| body.eq_ignore_ascii_case("multipart"));
+        if is_form && api.commits_last_chunk() && self.destination.builtin().is_some() {
+            let what = "chunks cannot be sent as a form if the last one is the commit; remove `body`";
+            return Err(document.fault(&["options", "body"], what));
+        }
         let contract = document.table().iter().find(|(key, _)| key.get_ref().as_ref() == "contract");
         let terms = contract.and_then(|(_, table)| table.get_ref().as_table()).into_iter().flatten();
         match terms.map(|(key, _)| -> &str { key.get_ref() }).find(|term| !TERMS.contains(term)) {
@@ -85,6 +101,40 @@ mod tests {
         [api.stage.open]\nrequest = 'POST /u'\n[api.status]\nrequest = 'GET /d/{key}'\ndelivered = [200]\nabsent = [404]\n";
 
     #[test]
+    fn routes_that_could_take_a_part_of_the_chunks_for_the_file_are_refused() {
+        let tus = include_str!("../../../../plugins/examples/tus/partner.toml");
+        Manifest::parse(tus).unwrap();
+        let offset = |then: &str| format!("field = \"header:Upload-Offset\"\n{then}");
+        for (old, new, words) in [
+            ("\"{bytes}\", Up", "\"{length}\", Up", "no request states the file's size"),
+            ("\"{metadata}\"", "'{chunk_end}'", "only in a request that carries a chunk"),
+            ("keep = {", "# {", "{id} has no value here"),
+            ("\"{chunk_offset}\"", "'{at}'", "nothing says which chunk"),
+            ("{chunk_end}", "{end}", "{end} has no value here"),
+            ("8_388_608", "0", "nonzero"),
+            (&offset("delivered_values = [\"{chunk_end}\"]"), "", "get the same status"),
+            (&offset("delivered_values = [\"{bytes}\"]"), "", "get the same status"),
+            (&offset("total"), "#", "an incomplete upload gets this status too"),
+            ("header:Upload-Length", "header:Upload-Offset", "with another `field`"),
+        ] {
+            let fault = Manifest::parse(&tus.replacen(old, new, 1)).unwrap_err();
+            assert!(fault.what.contains(words), "{old}: {fault}");
+        }
+    }
+
+    #[test]
+    fn a_commit_cannot_have_a_fixed_list_of_chunks() {
+        let blocks = MANIFEST
+            .replace("'POST /u'", "'PUT /b/{chunk_id}'\nchunk_bytes = 9\ndelivered = [201]")
+            .replace("{id}", "{key}");
+        let with_body = |body: &str| Manifest::parse(&blocks.replace("[422]", &format!("[422]\nbody = '{body}'")));
+        with_body("size={bytes}").unwrap();
+        for body in ["<Latest>00000001</Latest>", "[1, 2]"] {
+            assert!(with_body(body).unwrap_err().what.contains("a fixed list of chunks"));
+        }
+    }
+
+    #[test]
     fn each_mistake_in_the_routes_is_found_at_its_line() {
         assert!(!Manifest::parse(MANIFEST).unwrap().contract.is_hidden());
         assert!(Manifest::parse(MANIFEST.split("[api.status]").next().unwrap()).unwrap().contract.is_hidden());
@@ -103,6 +153,8 @@ mod tests {
             ("'POST /u'", "'POST /u/new/done'", 14, "also a request of [api.commit]"),
             ("/d/{key}", "/d/{nr}", 16, "{nr} has no value here"),
             ("/d/{key}", "/d", 16, "must name the delivery"),
+            ("[404]", "[404]\n[api.signing]\nheaders = ['Host']", 20, "the host sets Host"),
+            ("[404]", "[404]\n[api.signing]\nheaders = ['idempotency-key']", 20, "the host sets idempotency-key"),
             ("[404]", "[500]", 18, "cannot stand for an absent"),
             ("[404]", "[404]\n[contract]\ncollects = true", 20, "`collects` is about a folder"),
         ] {

@@ -4,13 +4,15 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use maud::{Markup, html};
 use serde_json::json;
+use waybill_api::Operation as _;
 use waybill_api::requests::answers::{
     DismissAnswer, DownloadAnswer, FetchAnswers, ListAnswers, ListAnswersOfJob, ListNotices, ListRefusedRows,
     ShowAnswer, TieAnswer,
 };
 use waybill_api::requests::fields::Limit;
 use waybill_operations::answers::{
-    AnswerDetails, advice_on_keys, notice_in_words, part_in_words, result_of_part, state_in_words, verdict_in_words,
+    AnswerDetails, advice_on_keys, first_lines, notice_in_words, part_in_words, result_of_part, state_in_words,
+    verdict_in_words,
 };
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::jobs::JobSummary;
@@ -88,6 +90,13 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
         .means("It then no longer needs a person. What is not tied counts for no job.")
         .reason()
         .with(check("and_earlier", "Also dismiss all earlier answers of this partner"));
+    let text = match &answer.text_sha256 {
+        Some(version) if visit.may::<DownloadAnswer>() => {
+            Some(audited(visit, &format!("text-{version}"), Box::pin(converted_text(visit, answer.answer))).await)
+        }
+        Some(_) => Some(html! { small { "Seeing it needs the role downloader." } }),
+        None => None,
+    };
     let checksums = [
         ("SHA-256", &answer.sha256),
         ("Reader", &answer.reader),
@@ -116,6 +125,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                 }
             }
             @if !parts.is_empty() { (card("Parts", &Table::new(["Part", "Quotes", "Says", "Job", "How"], parts.iter().map(row)).markup(""))) }
+            @if let Some(text) = &text { (card("Converted text", text)) }
             (card("Details", &html! { dl {
                 dt { "Fetched" } dd { (time(visit, answer.fetched_at)) }
                 @if let Some(bytes) = answer.bytes { dt { "Size" } dd { (counted(bytes, "byte")) @if answer.was_encrypted { ", encrypted" } } }
@@ -126,6 +136,15 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
         }
     };
     Ok(Page::new(&answer.name, body).live(5))
+}
+
+async fn converted_text(visit: &Visit<'_>, answer: uuid::Uuid) -> Result<Markup> {
+    let input = serde_json::from_value(json!(DownloadAnswer { answer: answer.to_string(), text: true }))?;
+    let lines = first_lines(visit.gateway.download(visit.call(DownloadAnswer::ROUTE.name, input)).await?).await;
+    Ok(html! {
+        pre.excerpt tabindex="0" role="group" aria-label="The first lines" { @for line in &lines { span { (line) "\n" } } }
+        div.pager { a href=(visit.link(&format!("/v1/answers/{answer}/download"), &[("text", "true")])) { "Download as text" } }
+    })
 }
 
 fn fetch(title: &str, destination: uuid::Uuid) -> Form {

@@ -26,7 +26,8 @@ impl WakeupHandler {
             lease: self.lease,
             digests: served.destination.digests.clone(),
         };
-        let claimed = store::claim(&self.pool, claim, wakeup.row_id()).await;
+        let built_by = Some(served.destination.version().built_by.clone());
+        let claimed = store::claim_with_builder(&self.pool, claim, wakeup.row_id(), built_by).await;
         let slot = match idle {
             Some(idle) if matches!(claimed, Ok(Write::Written(_))) => Some(idle.slot),
             Some(idle) => {

@@ -1,5 +1,6 @@
 //! One answer, the answers to a job, and the rows that they have not accepted.
 
+use futures::StreamExt as _;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -20,6 +21,10 @@ use crate::{ids, jobs};
 
 /// The most parts of an answer, or answers to a job, that are listed.
 const MOST_LISTED: u16 = 500;
+/// So much of a converted text is shown without a download.
+const SHOWN_BYTES: usize = 64 << 10;
+const SHOWN_LINES: usize = 20;
+const SHOWN_CHARACTERS: usize = 400;
 
 /// An answer with its parts.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -97,12 +102,38 @@ pub async fn notices(
     Ok(notices::list(pool, find(pool, tenant, typed).await?.answer, part, all, skip, most).await?)
 }
 
-/// The file as it was fetched.
-pub async fn download(pool: &Pool, uploads: &Uploads, tenant: Uuid, typed: &str) -> Result<Download, OperationError> {
+/// The file as it was fetched, or the text into which its reader has converted it.
+pub async fn download(
+    pool: &Pool,
+    uploads: &Uploads,
+    tenant: Uuid,
+    typed: &str,
+    as_text: bool,
+) -> Result<Download, OperationError> {
     let FetchedAnswer { answer, name, .. } = find(pool, tenant, typed).await?;
-    let Some(stored) = read::content(pool, answer).await? else {
-        let text = format!("The content of {} is not kept.", bounded(&name, WORDS));
+    let Some(stored) = read::content(pool, answer, as_text).await? else {
+        let name = bounded(&name, WORDS);
+        let text = if as_text {
+            format!("No text of {name} is kept: its reader has made none, or the answer is encrypted.")
+        } else {
+            format!("The content of {name} is not kept.")
+        };
         return Err(OperationError::conflict("NotKept", Message::new(text)));
     };
+    let name = if as_text { name + ".txt" } else { name };
     Ok(Download { content: kept::open(pool, uploads, &name, &stored).await?, name, sha256: stored.sha256 })
+}
+
+/// The beginning of a converted text, in lines that are safe to print. The last one is `…` unless that is all of it.
+pub async fn first_lines(Download { mut content, .. }: Download) -> Vec<String> {
+    let mut bytes = Vec::new();
+    while bytes.len() < SHOWN_BYTES
+        && let Some(Ok(chunk)) = content.stream.next().await
+    {
+        bytes.extend(chunk.iter().take(SHOWN_BYTES - bytes.len()));
+    }
+    let text = String::from_utf8_lossy(&bytes);
+    let has_more = content.announced_bytes > Some(bytes.len() as u64) || text.lines().count() > SHOWN_LINES;
+    let lines = text.lines().take(SHOWN_LINES).chain(has_more.then_some("…"));
+    lines.map(|line| bounded(&line.replace('\t', " | "), SHOWN_CHARACTERS)).collect()
 }

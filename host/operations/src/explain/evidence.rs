@@ -55,6 +55,12 @@ fn of_evidence(evidence: &Evidence, observer: &str) -> String {
                 format!("{text} It is sent under `{}`, {one}.", one.term)
             })
         }
+        Evidence::Publish { answer: Answer::Acknowledged, form: PublishForm::CreateWhole } => {
+            "The server confirmed that it has the file.".to_owned()
+        }
+        Evidence::Publish { answer, form: PublishForm::CreateWhole } => {
+            format!("The request that completes the upload was {}.", answered(answer))
+        }
         Evidence::Publish { answer: Answer::Acknowledged, .. } => {
             "The server confirmed that the file now has its final name.".to_owned()
         }
@@ -140,10 +146,13 @@ fn receipt_in_words(receipt: &Receipt) -> String {
 pub(super) fn conclusion_in_words(conclusion: Conclusion) -> &'static str {
     let plainer = [
         (WhyUnknown::NotPromisedWhole, "The size is right, but we could not verify the content."),
-        (WhyUnknown::Interrupted, "The delivery was interrupted while the file was getting its final name."),
+        (WhyUnknown::Interrupted, "The delivery was interrupted during its last step."),
         (WhyUnknown::Fenced, "Its worker stopped responding when the file was about to get its final name."),
         (WhyUnknown::AcknowledgedButAbsent, "The server confirmed the file, but it is not there now."),
-        (WhyUnknown::UnansweredAndAbsent, "The server did not confirm the file, and the file is not there now."),
+        (
+            WhyUnknown::UnansweredAndAbsent,
+            "The server did not confirm the file, and does not show it now. It may have been processed and removed.",
+        ),
     ];
     let found = plainer.into_iter().find(|(why, _)| Conclusion::Unknown(*why) == conclusion);
     found.map_or(conclusion.sentence(), |(_, words)| words)
@@ -195,7 +204,7 @@ const fn form_name(form: PublishForm) -> &'static str {
         PublishForm::LookThenRename => "a look at the final name, then a rename that would replace a file",
         PublishForm::LookThenCreate => "a look at the final name, then an upload under it",
         PublishForm::ExclusiveCreate => "an exclusive create of the final name",
-        PublishForm::CreateWhole => "a create of the complete object that refuses an existing name",
+        PublishForm::CreateWhole => "one request that completes the upload",
         PublishForm::PosixRename | PublishForm::RenameOver => "an agreed overwrite",
     }
 }

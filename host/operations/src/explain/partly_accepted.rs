@@ -51,6 +51,12 @@ pub(super) fn remedy(job: &Job, partner: &PartnerSide) -> Option<Step> {
             )))
         }
         Some(standing) if standing.released_rows > 0 && !standing.needs_person => None,
+        Some(standing) if standing.refused_groups == 0 && standing.released_rows >= standing.refused_rows.max(1) => {
+            Some(Step::elsewhere(
+                "A later file has taken the refused rows, so the partner may have them by now. Ask them, and resend by their keys only \
+                 those that they still lack. Then give this job up.",
+            ))
+        }
         Some(_) | None => Some(Step::elsewhere(WITHOUT_KEYS)),
     }
 }

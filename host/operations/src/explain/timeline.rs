@@ -123,7 +123,10 @@ fn of_event(event: &AttemptEvent) -> String {
     match event.kind {
         EventKind::Claimed => {
             let version = event.version.map(|version| format!(" (version {version})")).unwrap_or_default();
-            format!("Worker {worker} claimed the job{version} and started to build the file.")
+            match text("/built_by").as_str() {
+                "" => format!("Worker {worker} claimed the job{version} and started to build the file."),
+                built_by => format!("Worker {worker} claimed the job{version}. Its file is built by {built_by}."),
+            }
         }
         EventKind::DeliveryAuthorized => {
             let bytes = detail.and_then(|detail| detail.pointer("/expected/bytes")).and_then(serde_json::Value::as_u64);

@@ -82,9 +82,9 @@ pub async fn look_for_held(pool: &Pool, bundles: &Bundles, job: &Job) -> Result<
     };
     let conditions = store::job_conditions(pool, job.id).await?;
     let is_only_user = conditions.resends.is_none() && !manifest.contract.names_reused;
-    let session = Session::open(&destination.account(), &SessionLimits::default())
-        .await
-        .map_err(|error| failed(error.to_string()))?;
+    let account = bundles.connectable(destination, manifest).await?.account();
+    let session =
+        Session::open(&account, &SessionLimits::default()).await.map_err(|error| failed(error.to_string()))?;
     let key = partner_key(&job.delivery_key);
     let session = session.for_delivery(key);
     let found = match (conditions.fixed_file(), manifest.api()) {

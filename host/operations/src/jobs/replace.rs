@@ -246,7 +246,7 @@ fn consequence(id: Uuid, key: &str, overwrite_agreement: Option<&str>, file_adop
             .to_owned(),
     };
     format!(
-        "job {id} delivers {key} again. It first checks the partner's server: if the original's file is there, it \
+        "job {id} delivers {key} again. It first checks the partner's server, where that is possible: if the original's file is there, it \
          sends nothing and ends as Failed/OriginalDelivered. {overwrites}"
     )
 }

@@ -11,7 +11,8 @@ use crate::destinations::DestinationSummary;
 use crate::times::{self, TimeRange, TypedRange};
 use crate::{ids, words};
 
-const QUALIFIERS: [&str; 8] = ["partner:", "destination:", "state:", "on:", "since:", "before:", "key:", "by:"];
+const QUALIFIERS: [&str; 10] =
+    ["partner:", "destination:", "state:", "on:", "since:", "before:", "key:", "by:", "revision:", "builder:"];
 const MOST_BYTES: usize = 1000;
 /// The most destinations or states that are said back by name. There are no more states than that.
 const MOST_NAMED: usize = 9;
@@ -52,6 +53,13 @@ pub fn parse(
             "before" => range.before.replace(value).is_none(),
             "key" => search.filter.delivery_key.replace(value).is_none(),
             "by" => search.filter.created_by.replace(value).is_none(),
+            kind @ ("revision" | "builder") if !value.chars().all(|digit| digit.is_ascii_hexdigit()) => {
+                let what =
+                    if kind == "builder" { "a builder's SHA-256 or its beginning" } else { "a bundle's revision" };
+                return Err(format!("`{kind}:` takes {what}, as a job's history shows it"));
+            }
+            "revision" => search.revision.replace(value.to_lowercase()).is_none(),
+            "builder" => search.builder.replace(value.to_lowercase()).is_none(),
             _ => {
                 return Err(format!(
                     "`{qualifier}:` is none of {} Put a name that has a colon in quotes",
@@ -86,6 +94,9 @@ pub fn in_words(search: &JobSearch, destinations: &[DestinationState], zone: &Zo
         any_of(states.collect()).map(|names| format!("in the state {names}")),
         search.filter.delivery_key.as_ref().map(|key| format!("with the delivery key “{key}”")),
         search.text.as_ref().map(|text| format!("with “{text}” in their key, file name, reference or id")),
+        search.revision.as_ref().map(|revision| format!("built with revision {revision}")),
+        search.builder.as_ref().map(|digest| format!("built by the builder {digest:.12}")),
+        search.revision.as_ref().or(search.builder.as_ref()).map(|_| "under Waybill 0.5.0 or later".to_owned()),
         search.filter.created_by.as_ref().map(|who| format!("created by {who}")),
         TimeRange { since: search.since, before: search.before }.in_words(zone).map(|range| format!("created {range}")),
     ];
@@ -176,6 +187,7 @@ mod tests {
             "since:soon",
             "since:99999y",
             "key:a key:b",
+            "builder:%",
             "\"open",
         ] {
             assert!(on_friday_in_tokyo(text).is_err(), "{text}");

@@ -1,7 +1,6 @@
 //! Opens one of the partner's answers, and has the bundle's reader read it.
 //!
-//! The reader only points to words. The host cuts them out of its own copy, and looks up what they mean. No error from
-//! here quotes the answer, apart from a short word for a result.
+//! No error from here quotes the answer, apart from a short word for a result.
 
 mod keys;
 mod opening;
@@ -27,6 +26,7 @@ use crate::sandbox::bindings::findings::FileKind;
 use crate::sandbox::call::{Bounds, run};
 use crate::sandbox::call_error::CallError;
 use crate::sandbox::measure::Usage;
+use crate::sandbox::reader_output::ReaderOutput;
 use crate::sandbox::worlds::findings::{Reading, ReadingRecord};
 use crate::sandbox::worlds::{CallIdentity, State, reader_settings};
 
@@ -55,7 +55,6 @@ pub enum AnswerError {
 
 impl Bundle {
     /// Opens an answer as it was fetched, and sends its findings in chunks. They count only if this returns `Ok`.
-    /// An empty chunk stands between two reports of an archive.
     /// What is decrypted and unpacked goes into `spool`. `index` is the reader's position in the manifest.
     pub fn read_answer<'a>(
         &'a self,
@@ -64,7 +63,7 @@ impl Bundle {
         name: &'a str,
         fetched: SpoolFile,
         spool: &'a Spool,
-        findings: Sender<Vec<Finding>>,
+        output: ReaderOutput,
     ) -> BoxFuture<'a, Result<AnswerReading, AnswerError>> {
         Box::pin(async move {
             let (terms, reader) = self.reader(index)?;
@@ -72,12 +71,16 @@ impl Bundle {
             let (mut reports, mut other_kinds, mut time_left) =
                 (0, Vec::new(), Duration::from_secs(terms.read_seconds));
             while let Some(report) = answer.next_report().await? {
-                if reports > 0 && findings.send(Vec::new()).await.is_err() {
+                if reports > 0 && output.findings.send(Vec::new()).await.is_err() {
                     return Err(AnswerError::Host("the findings are no longer recorded".to_owned()));
                 }
+                output.text.note_encryption(report.was_encrypted);
                 let began = Instant::now();
-                let read = self.run_reader(index, destination, name, report.content, findings.clone(), time_left).await;
+                let read = self.run_reader(index, destination, name, report.content, output.clone(), time_left).await;
                 let is_answer = read.map_err(|error| match (error, report.name) {
+                    (AnswerError::Unreadable(why), Some(file)) if is_part_of_a_workbook(&file) => AnswerError::Unreadable(format!(
+                        "it is a workbook, which was unpacked like an archive; remove `unpack` under [answers] in partner.toml. Of its file {file:?}, {why}"
+                    )),
                     (AnswerError::Unreadable(why), Some(file)) => AnswerError::Unreadable(format!(
                         "nothing in the archive counts, because of its file {file:?}: {why}"
                     )),
@@ -114,7 +117,7 @@ impl Bundle {
         destination: &Destination,
         name: &str,
         content: SpoolFile,
-        findings: Sender<Vec<Finding>>,
+        output: ReaderOutput,
         timeout: Duration,
     ) -> Result<bool, AnswerError> {
         const CALL: &str = "read-answer";
@@ -127,8 +130,7 @@ impl Bundle {
         // The built-in readers name places and elements, but no content. An author's samples are no secret.
         let is_redacted = terms.reader.builtin().is_none() && !destination.is_rehearsed();
         let meanings = Arc::clone(&reader.meanings);
-        state.reading =
-            Some(Reading::new(content.clone(), meanings, findings.clone(), Arc::clone(&record), is_redacted));
+        state.reading = Some(Reading::new(content.clone(), meanings, output.clone(), Arc::clone(&record), is_redacted));
         state.input = Some(content.clone());
         let seconds = terms.read_seconds;
         let (world, name, options) = (Arc::clone(&reader.world), name.to_owned(), reader_settings(&terms.options));
@@ -143,7 +145,7 @@ impl Bundle {
         }
         let why = match called {
             Ok((mut state, FileKind::Answer)) => {
-                return report_unread(state.reading.take(), &content, &findings).await.map(|()| true);
+                return report_unread(state.reading.take(), &content, &output.findings).await.map(|()| true);
             }
             Ok((state, FileKind::Other)) if state.reading.as_ref().is_none_or(Reading::is_empty) => return Ok(false),
             Ok((_, FileKind::Other)) => {
@@ -163,6 +165,10 @@ impl Bundle {
     }
 }
 
+fn is_part_of_a_workbook(file: &str) -> bool {
+    ["[Content_Types].xml", "_rels/", "docProps/", "xl/"].iter().any(|start| file.starts_with(start))
+}
+
 /// Input that the reader has left unread counts as one unclear record.
 async fn report_unread(
     reading: Option<Reading>,
@@ -176,6 +182,6 @@ async fn report_unread(
         "The reader did not read on from here, and the answer has {} bytes. Fix the reader, so that it reads to the end or reports its trailer.",
         content.bytes()
     );
-    let sent = findings.send(vec![Finding::unclear(at, Some(reason))]).await;
+    let sent = findings.send(vec![Finding::unclear(format!("byte {at}"), Some(reason))]).await;
     sent.map_err(|_| AnswerError::Host("the findings are no longer recorded".to_owned()))
 }

@@ -25,6 +25,7 @@ pub struct AnswerReport {
     /// Its name in an archive of several files.
     pub name: Option<String>,
     pub content: SpoolFile,
+    pub(super) was_encrypted: bool,
 }
 
 /// An answer that is being opened. It is whole only once [`Self::next_report`] has returned `None`.
@@ -94,15 +95,15 @@ impl Layers {
         let found = [(Packing::Gzip, envelope::is_gzip(&begins)), (Packing::Zip, envelope::is_zip(&begins))];
         match (self.terms.unpack, found.into_iter().find_map(|(packing, is_it)| is_it.then_some(packing))) {
             (Some(Packing::Gzip), Some(Packing::Gzip)) => {
-                self.hand_over(None, self.write(room, |output| envelope::gunzip(self.input(&file), output))?.0)
+                self.hand_over(&opened, None, self.write(room, |output| envelope::gunzip(self.input(&file), output))?.0)
             }
             (Some(Packing::Zip), Some(Packing::Zip)) => envelope::unzip(self.input(&file), |mut packed| {
                 let (content, ()) = self.write(room, |output| packed.write_to(output))?;
                 room = room.saturating_sub(content.bytes());
-                self.hand_over(packed.name, content)
+                self.hand_over(&opened, packed.name, content)
             }),
             // A reader of workbooks wants the archive itself, and some partners compress only their large answers.
-            (None, _) | (_, None) => self.hand_over(None, file),
+            (None, _) | (_, None) => self.hand_over(&opened, None, file),
             (Some(_), _) => Err(unreadable(
                 "it is not packed as `unpack` under [answers] in partner.toml says; correct that, or ask the partner",
             )),
@@ -138,13 +139,13 @@ impl Layers {
         ))
     }
 
-    fn hand_over(&self, name: Option<String>, mut content: SpoolFile) -> Result<(), AnswerError> {
+    fn hand_over(&self, opened: &Opened, name: Option<String>, mut content: SpoolFile) -> Result<(), AnswerError> {
         if envelope::is_utf16(&start(&content)?) {
             content =
                 self.write(self.terms.most_bytes(), |output| envelope::utf16_to_utf8(self.input(&content), output))?.0;
         }
         self.reports
-            .blocking_send(AnswerReport { name, content })
+            .blocking_send(AnswerReport { name, content, was_encrypted: opened.was_encrypted })
             .map_err(|_| AnswerError::Host("the opening was stopped".to_owned()))
     }
 

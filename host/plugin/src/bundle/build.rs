@@ -13,7 +13,7 @@ use crate::destination::job_inputs::FileAsQuery;
 use crate::destination::open_query::OpenQuery;
 use crate::destination::sealing::{Origin, content_bytes, needs_name, seal, seal_while_written, seals};
 use crate::outgoing_file::OutgoingFile;
-use crate::row_labels::Reference;
+use crate::row_labels::{Reference, RowLabels};
 use crate::sandbox::call::{Bounds, run};
 use crate::sandbox::call_error::CallError;
 use crate::sandbox::source_wait::SourceWait;
@@ -52,8 +52,9 @@ impl Bundle {
         destination: &Destination,
         job: &ClaimedJob,
         output: Draft,
-    ) -> Result<BuiltFile, CallError> {
-        Ok(self.content(destination, job, output, &CancellationToken::new()).await?.0)
+    ) -> Result<(BuiltFile, Vec<RowLabels>), CallError> {
+        let (built, reference) = self.content(destination, job, output, &CancellationToken::new()).await?;
+        Ok((built, reference.of_rows))
     }
 
     /// Builds the file as it is sent. Also returns the bytes of its content, without compression or encryption around it.

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tokio::time::Instant;
-use wasmtime::Engine;
 use wasmtime::component::{Component, Linker};
+use wasmtime::{Engine, Strategy};
 use waybill_bundle::{
     BundleError, BundleFacts, BundleFault, BundleIdentity, ComponentBytes, DatabaseFacts, DestinationList,
     DestinationTexts, DocumentTexts, Limits, MANIFEST_FILE, Part, World, parse_destinations, parse_with_files,
@@ -21,6 +21,7 @@ use super::settings_check;
 use crate::bundle::{Bundle, LoadedReader, MemberBuilder, Prepared};
 use crate::destination::Destination;
 use crate::error::PluginError;
+use crate::sandbox::baseline::{BaselineTrial, LARGE_BYTES};
 use crate::sandbox::cache::Cache;
 use crate::sandbox::component::{self, CheckedComponent, InterfaceVersion, Validation};
 use crate::sandbox::declarations::Declarations;
@@ -30,6 +31,9 @@ use crate::sandbox::{engine, frozen_javascript, versions};
 
 /// The niceness of a host's threads that compile.
 const NICENESS: i32 = 10;
+/// How the refusal of a component begins if the compiler has failed, and if it has panicked.
+const NOT_COMPILABLE: &str = "cannot be compiled";
+const NOT_READABLE: &str = "could not be read";
 
 #[derive(Debug, Clone)]
 pub struct PluginSettings {
@@ -56,6 +60,7 @@ pub struct Plugins {
 
 struct SharedParts {
     engine: Engine,
+    trial: Option<BaselineTrial>,
     cache: Cache,
     builders: Linked<dyn versions::BuilderWorld>,
     destinations: Linked<dyn versions::DestinationWorld>,
@@ -81,18 +86,26 @@ impl SharedParts {
 
 impl Plugins {
     pub fn open(settings: &PluginSettings) -> Result<Self, PluginError> {
-        let engine = engine::start()?;
-        let cache = Cache::open(&settings.cache_dir)?;
-        let compilers = compilers(settings.most.is_some()).map_err(PluginError::Compilers)?;
+        Self::with(engine::start()?, Cache::open(&settings.cache_dir)?, settings.most, None)
+    }
+
+    fn with(
+        engine: Engine,
+        cache: Cache,
+        most: Option<Limits>,
+        trial: Option<BaselineTrial>,
+    ) -> Result<Self, PluginError> {
+        let compilers = compilers(most.is_some()).map_err(PluginError::Compilers)?;
         Ok(Self {
             shared: Arc::new(SharedParts {
                 engine,
+                trial,
                 cache,
                 builders: Linked::new(),
                 destinations: Linked::new(),
                 readers: Linked::new(),
                 compilers,
-                most: settings.most,
+                most,
             }),
             database: None,
         })
@@ -119,6 +132,29 @@ impl Plugins {
         self.load_from(directory, false, Compiling::Now).await
     }
 
+    /// Like [`Self::load_alone`], but a bundle with a large component that is not cached gets the baseline compiler.
+    pub async fn load_for_trial(&self, directory: &Path, trial: &BaselineTrial) -> Result<Bundle, BundleError> {
+        match self.load_from(directory, false, Compiling::IfSmall).await {
+            Err(BundleError { fault: BundleFault::NotCompiled { .. }, .. }) => {}
+            loaded => return loaded,
+        }
+        let baseline = engine::start_with(Strategy::Winch)
+            .and_then(|engine| Self::with(engine, self.shared.cache.for_baseline()?, None, Some(trial.clone())));
+        let why = match baseline {
+            Ok(plugins) => match plugins.load_alone(directory).await {
+                Err(BundleError { fault: BundleFault::Component { what, .. }, .. })
+                    if what.starts_with(NOT_COMPILABLE) || what.starts_with(NOT_READABLE) =>
+                {
+                    what
+                }
+                loaded => return loaded,
+            },
+            Err(error) => error.to_string(),
+        };
+        tracing::debug!(why, "the baseline compiler cannot be used");
+        self.load_alone(directory).await
+    }
+
     async fn load_from(
         &self,
         directory: &Path,
@@ -139,7 +175,7 @@ impl Plugins {
             Ok(Err(fault)) => fault,
             // A panic on a malformed component refuses only this bundle.
             Err(join) => {
-                BundleFault::Component { file: "a component".to_owned(), what: format!("could not be read: {join}") }
+                BundleFault::Component { file: "a component".to_owned(), what: format!("{NOT_READABLE}: {join}") }
             }
         };
         Err(BundleError { bundle: shown, fault })
@@ -161,6 +197,7 @@ fn compilers(is_in_host: bool) -> Result<rayon::ThreadPool, rayon::ThreadPoolBui
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Compiling {
     Now,
+    IfSmall,
     Never,
 }
 
@@ -217,7 +254,6 @@ fn load_bundle(
     if let Some(first) = refused.first().filter(|_| entries.is_empty()) {
         return Err(first.fault.clone());
     }
-    let destinations = entries.into_iter().map(|entry| Arc::new(Destination::new(entry, &manifest))).collect();
 
     let warnings = [&builder, &destination].into_iter().flatten().chain(&readers).chain(&others);
     let warnings = warnings.filter_map(|read| frozen_javascript::warning(&read.file, &read.bytes));
@@ -254,14 +290,19 @@ fn load_bundle(
         .transpose()?;
     let readers =
         readers.into_iter().map(|read| shared.link_reader(read, name, compiling)).collect::<Result<_, _>>()?;
-    let bundle = Bundle {
+    if manifest.signs_requests() && destination.as_ref().is_some_and(|world| !world.can_sign()) {
+        let what = "cannot sign requests, as [api.signing] needs; build it for interface 0.6.0 or later".to_owned();
+        return Err(BundleFault::Component { file: manifest.destination.file, what });
+    }
+    let mut bundle = Bundle {
         directory: name.to_owned(),
         partner: manifest.partner.clone(),
         manifest,
-        destinations,
+        destinations: Vec::new(),
         refused,
         prepared: Arc::new(Prepared {
             engine: shared.engine.clone(),
+            trial: shared.trial.clone(),
             declarations: Declarations::default(),
             warnings,
             builder,
@@ -270,6 +311,8 @@ fn load_bundle(
             readers,
         }),
     };
+    let served = |entry| Arc::new(bundle.with_signing(Destination::new(entry, &bundle.manifest)));
+    bundle.destinations = entries.into_iter().map(served).collect();
     Ok((bundle, DocumentTexts { manifest: text, destinations: destinations_text.unwrap_or_default() }))
 }
 
@@ -312,6 +355,9 @@ impl SharedParts {
     ) -> Result<(Component, InterfaceVersion), BundleFault> {
         let ComponentBytes { file, bytes, sha256 } = read;
         let cached = self.cache.find(&self.engine, sha256);
+        if cached.is_none() && compiling == Compiling::IfSmall && bytes.len() >= LARGE_BYTES {
+            return Err(BundleFault::NotCompiled { file });
+        }
         let validation = if cached.is_some() { Validation::Done } else { Validation::Needed };
         let CheckedComponent { component, version, .. } = match component::admit(&self.engine, bytes, world, validation)
         {
@@ -335,7 +381,7 @@ impl SharedParts {
         match self.cache.compile(&self.engine, sha256, compile) {
             Ok(compiled) => Ok((compiled, version)),
             Err(error) => {
-                let what = format!("cannot be compiled: {}", component::one_line(&error.root_cause().to_string()));
+                let what = format!("{NOT_COMPILABLE}: {}", component::one_line(&error.root_cause().to_string()));
                 Err(BundleFault::Component { file, what })
             }
         }

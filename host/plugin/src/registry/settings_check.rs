@@ -161,7 +161,7 @@ impl Bundle {
         .map(|(part, declared)| (file(self, part), declared))
         .chain(of_members.map(|(file, builder)| (file.as_str(), &builder.declarations.builder)))
         .filter(|(_, declared)| declared.is_none())
-        .map(|(file, _)| format!("{file} does not declare its settings, so a misspelt one goes unnoticed; plugins for the interface 0.3.0 can"))
+        .map(|(file, _)| format!("{file} does not declare its settings, so a misspelt one goes unnoticed; list them in `declare` (in Rust, `settings`)"))
         .chain(self.prepared.warnings.iter().cloned())
         .chain(self.destinations.iter().filter_map(|one| check_name(self, one).ok()?).collect::<BTreeSet<_>>())
         .collect()

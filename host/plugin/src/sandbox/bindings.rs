@@ -49,4 +49,4 @@ pub(crate) mod answers {
 
 pub(crate) use answers::waybill::partner::findings;
 pub(crate) use builder::waybill::partner::{entropy, input, log, output, settings, source, types};
-pub(crate) use destination::waybill::partner::{evidence, remote};
+pub(crate) use destination::waybill::partner::{evidence, remote, signing};

@@ -29,6 +29,8 @@ use crate::error::PluginError;
 const DIGEST_BYTES: usize = 32;
 /// How long an unused artefact is kept.
 const UNUSED: Duration = Duration::from_hours(30 * 24);
+/// The same for the baseline compiler, whose artefacts are large and outdated by the next edit.
+const UNUSED_BASELINE: Duration = Duration::from_hours(1);
 /// The file that is shared while compiling, and locked exclusively while cleaning up. It is also the extension of each
 /// component's own lock.
 const LOCK: &str = "lock";
@@ -38,6 +40,7 @@ const TEMPORARY: &str = "temporary";
 #[derive(Debug)]
 pub(crate) struct Cache {
     directory: PathBuf,
+    kept_for: Duration,
     /// The artefacts that this process has used, which it never deletes.
     used: Mutex<HashSet<PathBuf>>,
 }
@@ -52,7 +55,12 @@ impl Cache {
         if mode & 0o077 != 0 || metadata.uid() != rustix::process::geteuid().as_raw() {
             return Err(PluginError::CacheOpen { directory: directory.to_owned(), mode, owner: metadata.uid() });
         }
-        Ok(Self { directory: directory.to_owned(), used: Mutex::default() })
+        Ok(Self { directory: directory.to_owned(), kept_for: UNUSED, used: Mutex::default() })
+    }
+
+    /// Opens the baseline compiler's cache, in a folder that no host reads.
+    pub(crate) fn for_baseline(&self) -> Result<Self, PluginError> {
+        Ok(Self { kept_for: UNUSED_BASELINE, ..Self::open(&self.directory.join("baseline"))? })
     }
 
     pub(crate) fn find(&self, engine: &Engine, digest: Sha256) -> Option<Component> {
@@ -123,7 +131,8 @@ impl Cache {
         for entry in std::fs::read_dir(&self.directory)? {
             let path = entry?.path();
             let ends = |extension: &str| path.extension().is_some_and(|found| found == extension);
-            if ends(TEMPORARY) || ends(LOCK) || (ends(COMPILED) && !used.contains(&path) && is_unused(&path, now)?) {
+            let is_old = ends(COMPILED) && !used.contains(&path) && unused_for(&path, now)? > self.kept_for;
+            if ends(TEMPORARY) || ends(LOCK) || is_old {
                 std::fs::remove_file(&path)?;
             }
         }
@@ -153,9 +162,9 @@ fn touch(file: &File) -> std::io::Result<()> {
     Ok(rustix::fs::futimens(file, &Timestamps { last_access: now, last_modification: now })?)
 }
 
-fn is_unused(path: &Path, now: SystemTime) -> std::io::Result<bool> {
+fn unused_for(path: &Path, now: SystemTime) -> std::io::Result<Duration> {
     let used = std::fs::metadata(path)?.modified()?;
-    Ok(now.duration_since(used).is_ok_and(|since| since > UNUSED))
+    Ok(now.duration_since(used).unwrap_or_default())
 }
 
 /// Loads the artefact if its file exists and matches its digest.

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use wasmtime::{Engine, PoolConcurrencyLimitError, Store, Trap, UpdateDeadline};
 
+use crate::sandbox::baseline::STILL_COMPUTING;
 use crate::sandbox::bindings::types::Failure;
 use crate::sandbox::call_error::{CallError, HostCallFault, HostTrap, LimitKind};
 use crate::sandbox::component::one_line;
@@ -29,6 +30,8 @@ const HANDLES: usize = 256;
 
 /// Limits concurrent calls to what the engine has room for. A call's timeout starts once it has a permit.
 static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(crate::sandbox::engine::calls_at_once()));
+/// `sign` has its own, because it runs while a call that holds a permit waits for its request. The pool has room for both.
+static SIGNING_PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(crate::sandbox::engine::calls_at_once()));
 
 /// A store for one call. The epoch's deadline is set before instantiation, because a start function runs then.
 pub(crate) fn store(engine: &Engine, state: State) -> Store<State> {
@@ -51,9 +54,7 @@ fn limit_computing(store: &mut Store<State>, limit: Duration) {
         computed += TICK;
         if computed > limit {
             let seconds = limit.as_secs();
-            return Err(wasmtime::Error::msg(format!(
-                "it was still computing after {seconds} s, as in an endless loop"
-            )));
+            return Err(wasmtime::Error::msg(format!("{STILL_COMPUTING} {seconds} s, as in an endless loop")));
         }
         Ok(UpdateDeadline::Yield(1))
     });
@@ -101,7 +102,8 @@ where
         }
     };
     let source_wait = store.data().source_wait.clone();
-    let with_permit = async { (PERMITS.acquire().await, tokio::time::timeout(bounds.timeout, call(store)).await) };
+    let permits = if store.data().recipe.is_some() { &SIGNING_PERMITS } else { &PERMITS };
+    let with_permit = async { (permits.acquire().await, tokio::time::timeout(bounds.timeout, call(store)).await) };
     // The permit is held until the store is dropped.
     let (_permit, done) = tokio::select! {
         biased;
@@ -207,6 +209,11 @@ fn trapped(state: &mut State, error: &wasmtime::Error) -> CallError {
         };
     }
     let message = match (state.last_error().map(|logged| exception_first(&logged)), error.downcast_ref()) {
+        (Some(panic), Some(Trap::UnreachableCodeReached)) if panic.contains(" with overflow") => panic.replacen(
+            " with overflow",
+            " with overflow (a number does not fit its type; use i64 or i128 for sums, because usize has 32 bits in a plugin)",
+            1,
+        ),
         // A plugin that aborts has logged the reason, and the trap adds nothing to it.
         (Some(exception), Some(Trap::UnreachableCodeReached)) => exception,
         (Some(exception), _) => format!("{trap}\nits last logged error: {exception}"),

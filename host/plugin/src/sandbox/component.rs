@@ -64,7 +64,7 @@ pub(crate) enum Validation {
     Done,
 }
 
-/// The functions that a component of this part must export.
+/// The functions that a component of this part must export in every version.
 const fn exports_of(part: World) -> &'static [&'static str] {
     match part {
         World::Builder => &["build"],
@@ -73,11 +73,21 @@ const fn exports_of(part: World) -> &'static [&'static str] {
     }
 }
 
+/// The functions that later versions have added. Authors may leave them out, because their build then adds defaults.
+const fn added_exports_of(part: World, version: InterfaceVersion) -> &'static [&'static str] {
+    match (part, version) {
+        (_, InterfaceVersion::V0_1_0 | InterfaceVersion::V0_2_0) => &[],
+        (World::Answers, _) => &["declare"],
+        (World::Destination, InterfaceVersion::V0_6_0) => &["declare", "check", "sign"],
+        (World::Builder | World::Destination, _) => &["declare", "check"],
+    }
+}
+
 /// The interfaces that a component of this part may import.
 const fn interfaces_of(part: World) -> &'static [&'static str] {
     match part {
         World::Builder => &["types", "settings", "input", "source", "output", "entropy", "log"],
-        World::Destination => &["types", "settings", "remote", "evidence", "log"],
+        World::Destination => &["types", "settings", "remote", "signing", "evidence", "log"],
         World::Answers => &["types", "settings", "input", "findings", "log"],
     }
 }
@@ -215,7 +225,7 @@ fn version_in(name: &str) -> Result<Option<InterfaceVersion>, String> {
 
 /// The files of a bundle are easily swapped, and every other message would mislead then.
 fn check_not_swapped(exports: &[String], world: World) -> Result<(), String> {
-    let fits = |world: &World| first_missing(exports, *world).is_none();
+    let fits = |world: &World| first_missing(exports, exports_of(*world)).is_none();
     let Some(other) = World::ALL.into_iter().find(fits).filter(|_| !fits(&world)) else { return Ok(()) };
     Err(format!(
         "is a {} plugin, but partner.toml uses it for [{}]; swap the two files or correct partner.toml",
@@ -225,7 +235,8 @@ fn check_not_swapped(exports: &[String], world: World) -> Result<(), String> {
 }
 
 fn check_exports(exports: &[String], world: World, version: InterfaceVersion) -> Result<(), String> {
-    let Some(missing) = first_missing(exports, world) else { return Ok(()) };
+    let wanted = [exports_of(world), added_exports_of(world, version)].concat();
+    let Some(missing) = first_missing(exports, &wanted) else { return Ok(()) };
     Err(format!(
         "does not export `{missing}`, which the world `{}` of {PACKAGE} {} requires (it exports {})",
         world.name(),
@@ -234,8 +245,8 @@ fn check_exports(exports: &[String], world: World, version: InterfaceVersion) ->
     ))
 }
 
-fn first_missing(exports: &[String], world: World) -> Option<&'static str> {
-    exports_of(world).iter().copied().find(|wanted| !exports.iter().any(|name| name == wanted))
+fn first_missing(exports: &[String], wanted: &[&'static str]) -> Option<&'static str> {
+    wanted.iter().copied().find(|wanted| !exports.iter().any(|name| name == wanted))
 }
 
 fn check_imports(imports: &[String], world: World) -> Result<(), String> {
@@ -310,6 +321,14 @@ mod tests {
         assert!(version_of(both.iter()).unwrap_err().contains("two versions"));
         assert!(version("waybill:partner/types").unwrap_err().contains("without a version"));
         assert!(version("wasi:cli/environment@0.2.0").is_ok(), "told later, as an import");
+    }
+
+    #[test]
+    fn only_the_exports_of_its_own_version_are_required() {
+        let exports = names(&[exports_of(World::Destination), &["declare", "check"]].concat());
+        let check = |version| check_exports(&exports, World::Destination, version);
+        assert_eq!(check(InterfaceVersion::V0_5_0), Ok(()));
+        assert!(check(InterfaceVersion::V0_6_0).unwrap_err().contains("does not export `sign`"));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
-use wasmtime::{Config, Enabled, Engine, EngineWeak, PoolingAllocationConfig, ResourceLimiter};
+use wasmtime::{Config, Enabled, Engine, EngineWeak, PoolingAllocationConfig, ResourceLimiter, Strategy};
 
 use crate::error::PluginError;
 use crate::sandbox::call_error::{HostTrap, LimitKind};
@@ -63,27 +63,34 @@ fn pool() -> PoolingAllocationConfig {
 }
 
 /// Creates the engine with a pool, unless the machine limits address space or would count the pool as used memory.
-fn engine() -> wasmtime::Result<Engine> {
+fn engine(compiler: Strategy) -> wasmtime::Result<Engine> {
     let is_strict = std::fs::read_to_string("/proc/sys/vm/overcommit_memory").is_ok_and(|mode| mode.trim() == "2");
     let is_limited = [Resource::As, Resource::Data].into_iter().any(|resource| getrlimit(resource).current.is_some());
     if !is_strict && !is_limited {
-        match Engine::new(config().allocation_strategy(pool())) {
+        match Engine::new(config().strategy(compiler).allocation_strategy(pool())) {
             Ok(engine) => return Ok(engine),
             Err(error) => tracing::debug!(%error, "there is no address space for a pool"),
         }
     }
     tracing::info!(calls_at_once = calls_at_once(), "address space is limited, so plugins run without a pool");
-    Engine::new(&config())
+    Engine::new(config().strategy(compiler))
 }
 
-/// The process's engine. The first caller sets it up and starts its ticker, which ends with the engine.
+/// The process's engine. The first caller sets it up.
 pub(crate) fn start() -> Result<Engine, PluginError> {
     static SHARED: Mutex<Option<EngineWeak>> = Mutex::new(None);
     let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(engine) = shared.as_ref().and_then(EngineWeak::upgrade) {
         return Ok(engine);
     }
-    let engine = engine().map_err(PluginError::Engine)?;
+    let engine = start_with(Strategy::Cranelift)?;
+    *shared = Some(engine.weak());
+    Ok(engine)
+}
+
+/// Sets up an engine and starts its ticker, which ends with the engine.
+pub(crate) fn start_with(compiler: Strategy) -> Result<Engine, PluginError> {
+    let engine = engine(compiler).map_err(PluginError::Engine)?;
     let weak = engine.weak();
     std::thread::Builder::new()
         .name("plugin-epoch".to_owned())
@@ -97,7 +104,6 @@ pub(crate) fn start() -> Result<Engine, PluginError> {
             }
         })
         .map_err(PluginError::Ticker)?;
-    *shared = Some(engine.weak());
     Ok(engine)
 }
 
@@ -242,7 +248,7 @@ mod tests {
 
     #[test]
     fn a_store_has_at_most_64_instances_and_64_tables() {
-        let engine = engine().unwrap();
+        let engine = engine(Strategy::Cranelift).unwrap();
         // This module has nothing but the given number of empty function tables.
         let module = |tables: u8| {
             let mut bytes = b"\0asm\x01\0\0\0".to_vec();

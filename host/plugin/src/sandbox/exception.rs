@@ -4,8 +4,14 @@
 const TRACEBACK: &str = "Traceback (most recent call last):";
 /// The number of frames that are kept, innermost first.
 const FRAMES: usize = 6;
+/// What JavaScript's engine prints if a call's promise is pending and nothing is left to run.
+const STALLED: &str = "event loop error, but no exception is pending";
 
 pub(crate) fn exception_first(logged: &str) -> String {
+    if logged.contains(STALLED) {
+        return "it waits for a promise that nothing can settle; look for a callback or an event that never comes"
+            .to_owned();
+    }
     let lines: Vec<&str> = logged.lines().map(str::trim_end).filter(|line| !line.is_empty()).collect();
     let Some(stack) = lines.iter().rposition(|line| *line == TRACEBACK) else {
         return without_engine(&lines).take(1 + FRAMES).collect::<Vec<_>>().join("\n");

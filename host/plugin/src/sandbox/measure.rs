@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use waybill_remote::RemoteError;
 
+use crate::sandbox::baseline::BaselineTrial;
 use crate::sandbox::call_error::CallError;
 use crate::sandbox::reported::bounded_name;
 
@@ -63,11 +64,13 @@ impl Meter {
 pub(crate) struct Usage {
     so_far: Arc<Mutex<CallMeasurement>>,
     meter: Option<Meter>,
+    pub(crate) trial: Option<BaselineTrial>,
 }
 
 impl Usage {
     pub(crate) fn new(call: &'static str, meter: Option<Meter>) -> Self {
-        Self { so_far: Arc::new(Mutex::new(CallMeasurement { call, ..CallMeasurement::default() })), meter }
+        let so_far = Arc::new(Mutex::new(CallMeasurement { call, ..CallMeasurement::default() }));
+        Self { so_far, meter, trial: None }
     }
 
     pub(crate) fn compute_limit(&self) -> Option<Duration> {
@@ -100,6 +103,9 @@ impl Usage {
     }
 
     pub(crate) fn ended(&self, took: Duration, failed: Option<&CallError>) {
+        if let Some((trial, error)) = self.trial.as_ref().zip(failed) {
+            trial.note(error);
+        }
         let Some(meter) = &self.meter else { return };
         let measured = CallMeasurement { took, failed: failed.cloned(), ..locked(&self.so_far).clone() };
         locked(&meter.calls).push(measured);

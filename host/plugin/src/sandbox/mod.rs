@@ -4,6 +4,7 @@
 //! in a store of its own, with limits on time, memory, output and log lines. `versions` adapts that call to the version of
 //! the plugin interface for which the component was built, and `worlds` implements what a plugin may ask of the host.
 
+pub(crate) mod baseline;
 pub(crate) mod bindings;
 pub(crate) mod cache;
 pub(crate) mod call;
@@ -16,6 +17,7 @@ pub(crate) mod frozen_javascript;
 pub(crate) mod linked;
 pub(crate) mod meanings;
 pub(crate) mod measure;
+pub(crate) mod reader_output;
 pub(crate) mod reported;
 pub(crate) mod resources;
 pub(crate) mod source_wait;

@@ -15,6 +15,8 @@ pub(super) enum Mishap {
     LandsLate,
     /// The reply is a success, but an error page.
     Garbled,
+    /// The partner has not stored the whole chunk, and says so.
+    Short,
 }
 
 /// Where a fault strikes. It meets only the first such request.
@@ -34,8 +36,8 @@ pub(super) enum Place {
 /// A stable name, the place, and a description in which `{}` is the route.
 pub(super) type Entry = (&'static str, Place, &'static str);
 
-pub(super) const FAULTS: [Entry; 21] = {
-    use Mishap::{After, Before, Garbled, LandsLate, Refused};
+pub(super) const FAULTS: [Entry; 23] = {
+    use Mishap::{After, Before, Garbled, LandsLate, Refused, Short};
     use Place::{Commit, Stage, Status};
     [
         ("plain", Place::Nowhere, "nothing goes wrong"),
@@ -48,6 +50,8 @@ pub(super) const FAULTS: [Entry; 21] = {
         ("refused-stage", Stage(Before(Some(400))), "the route {} answers 400"),
         ("error-stage", Stage(Before(Some(503))), "the route {} answers 503"),
         ("garbled-stage", Stage(Garbled), "the route {} answers 200 with an error page"),
+        ("short-chunk", Stage(Short), "the route {} stores less than a chunk, and says so"),
+        ("short-commit", Commit(Short), "the commit stores less than the last chunk, and says so"),
         ("cut-before-commit", Commit(Before(None)), "the connection is lost before the commit takes effect"),
         ("cut-after-commit", Commit(After(None)), "the connection is lost after the commit has taken effect"),
         (
@@ -87,6 +91,10 @@ pub(crate) struct ApiFault {
 /// The runs of an entry with these routes. There are none if it cannot happen there.
 pub(super) fn runs(&(id, place, words): &Entry, terms: &ApiTerms) -> Vec<ApiFault> {
     let routes: Vec<Option<&String>> = match place {
+        Place::Stage(Mishap::Short) => {
+            terms.stage.iter().filter(|(_, route)| route.field.is_some()).map(|(name, _)| Some(name)).collect()
+        }
+        Place::Commit(Mishap::Short) if !terms.commits_last_chunk() => Vec::new(),
         Place::Stage(_) => terms.stage.keys().map(Some).collect(),
         Place::KeyTaken | Place::Status(_) if terms.status.is_none() => Vec::new(),
         Place::KeyTaken if terms.asks_by_id() => Vec::new(),

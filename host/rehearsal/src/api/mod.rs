@@ -25,7 +25,7 @@ use waybill_rules::job::verdict::Conclusion;
 use waybill_simulated::http::HttpServer;
 
 use self::fault::{ApiFault, FAULTS, Place};
-use self::partner::Partner;
+use self::partner::{LOGIN_TARGET, Partner};
 use crate::deliveries::Deliveries;
 use crate::fault::{Fault, Oddity};
 use crate::kept_bytes::KeptBytes;
@@ -61,6 +61,23 @@ pub(super) async fn deliver_all(
     files: &[KeptBytes],
     options: &Options,
 ) -> Result<Deliveries, RehearsalError> {
+    match Box::pin(deliver_under_faults(runner, terms, files, options)).await {
+        // The request that opens a session is the first that the plugin has to sign.
+        Err(RehearsalError::Connect(ConnectError::Protocol { why, .. } | ConnectError::Unreachable { why, .. }))
+            if terms.signing.is_some() =>
+        {
+            Ok(Deliveries { checks: vec![Check::bad("requests", why)], ..Deliveries::default() })
+        }
+        delivered => delivered,
+    }
+}
+
+async fn deliver_under_faults(
+    runner: &CaseRunner,
+    terms: &ApiTerms,
+    files: &[KeptBytes],
+    options: &Options,
+) -> Result<Deliveries, RehearsalError> {
     let (faults, mut all) = (selected(terms, options)?, Deliveries::default());
     let Some(file) = files.first().filter(|file| file.key.is_some() || runner.members.get().is_none()) else {
         let says = "an API gets one file for each delivery key; pack the set with `compress = \"zip\"`";
@@ -87,8 +104,13 @@ async fn partner(
     file: &KeptBytes,
     fault: ApiFault,
 ) -> Result<Arc<Partner>, RehearsalError> {
+    let mut terms = terms.clone();
+    // A case's file is small, and would otherwise never have more than one chunk.
+    for chunk_bytes in terms.stage.values_mut().filter_map(|route| route.chunk_bytes.as_mut()) {
+        *chunk_bytes = file.file.bytes().div_ceil(3).try_into().unwrap_or(*chunk_bytes);
+    }
     Ok(Arc::new(Partner {
-        terms: terms.clone(),
+        terms,
         replies: runner.case.replies.clone(),
         fault,
         file: golden::bytes(&file.file).await?,
@@ -110,7 +132,7 @@ async fn compare_requests(
             "the requests are not checked; --bless writes them to tests/golden/{}.requests for you to review",
             runner.case.name
         );
-        return Ok(Check::good("warning", says));
+        return Ok(Check::warning(says));
     }
     let mut runs = [String::new(), String::new()];
     for text in &mut runs {
@@ -141,9 +163,10 @@ async fn deliver(
 
     let (served, counted) = (Arc::clone(partner), Arc::clone(partner));
     let server = HttpServer::start(None, move |request| std::future::ready(served.answer(&request))).await?;
-    let account = account(server.port(), &partner.terms)?;
+    let (account, meter) = (account(server.port(), &partner.terms)?, runner.meter());
+    let destination = runner.bundle.with_signing(runner.destination(0, "", meter.clone()).with_account(account));
     let limits = SessionLimits { connect: PATIENCE, request: PATIENCE, stall: PATIENCE, ..SessionLimits::default() };
-    let session = Session::open(&account, &limits).await?.for_delivery(&job.delivery_key);
+    let session = Session::open(&destination.account(), &limits).await?.for_delivery(&job.delivery_key);
     let faults = RecordFaults {
         stop_requested: place == Place::StopRequested,
         lost_before_fence: place == Place::LostBeforeFence,
@@ -152,11 +175,11 @@ async fn deliver(
         MemoryRecord::new(move || counted.log().writes, faults, remote::prove(&session, &scratch).await?, None);
     let record = Arc::new(record.sending(Some(file.clone())).numbered(runner.case.inputs.serial));
 
-    let (meter, sessions) = (runner.meter(), SessionCache::new(limits, PATIENCE));
+    let sessions = SessionCache::new(limits, PATIENCE);
     let work = AttemptContext {
         job,
         bundle: Arc::clone(&runner.bundle),
-        destination: Arc::new(runner.destination(0, "", meter.clone()).with_account(account)),
+        destination: Arc::new(destination),
         resources: SharedResources { spool: runner.spool.clone(), sessions: sessions.clone() },
         stop: StopSignal::new(),
     };
@@ -192,10 +215,17 @@ async fn deliver(
     })
 }
 
-/// An account without credentials at a port of this machine.
+/// An account without credentials at a port of this machine. It logs in only if the plugin signs that request.
 fn account(port: u16, terms: &ApiTerms) -> Result<Account, ConnectError> {
     let server = format!("http://127.0.0.1:{port}");
-    let keys = format!("url = {server:?}\npresigned_origins = [{server:?}]");
+    let mut keys = format!("url = {server:?}\npresigned_origins = [{server:?}]");
+    if terms.signing.as_ref().is_some_and(|signing| !signing.login_fields.is_empty()) {
+        // OAuth needs some credential. A rehearsal makes up its keys, and never reads this one.
+        keys += &format!(
+            "\noauth_url = '{server}{LOGIN_TARGET}'\ntoken_header = '{}'\nrequest_keys.any = {{ algorithm = 'ed25519', key_file = 'none' }}",
+            transcript::TOKEN_HEADER
+        );
+    }
     let account =
         DeTable::parse(&keys).ok().and_then(|keys| Account::read(keys, Path::new(".")).ok()?.with_routes(terms));
     account.ok_or_else(|| ConnectError::Protocol { server, why: "its address was not accepted".to_owned() })

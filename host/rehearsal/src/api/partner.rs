@@ -9,8 +9,12 @@ use waybill_rules::api::{ApiTerms, MADE_UP_KEY, PartnerRoute};
 use waybill_simulated::http::{Reply, Request};
 
 use super::fault::{ApiFault, Mishap, Place};
-use super::replies::{presigned_target, proving, with_kept_fields};
+use super::replies::{confirming, presigned_target, proving, with_kept_fields};
+use super::transcript;
 use crate::case::RouteReply;
+
+/// Where it issues OAuth tokens.
+pub(super) const LOGIN_TARGET: &str = "/made-up-login";
 
 pub(super) struct Partner {
     pub terms: ApiTerms,
@@ -32,7 +36,9 @@ pub(super) struct Log {
     pub deliveries: usize,
     /// How many requests to `stage` or `commit` have arrived.
     pub writes: usize,
-    /// A request that took effect had the whole file in it.
+    /// How many chunks of the file were in the requests that took effect, in their order.
+    pub chunks: u32,
+    /// Those were all of them. A file that is sent whole is one chunk.
     pub has_file: bool,
     /// A commit is still on its way.
     pub is_landing: bool,
@@ -47,34 +53,54 @@ impl Partner {
         let host = request.header("host").unwrap_or_default();
         let mut named = self.terms.stage.iter().chain(&self.terms.look);
         let mut log = self.log();
-        if is(&self.terms.commit) {
+        if request.target == LOGIN_TARGET {
+            if log.requests.is_empty() {
+                log.requests.push(("login".to_owned(), transcript::with_readable_form(request)));
+            }
+            return Some(Reply::new(200, r#"{"access_token": "made-up-token"}"#));
+        }
+        let chunks = self.terms.chunks(self.file.len() as u64).ok();
+        let values = chunks.map(|chunks| chunks.values(log.chunks.min(chunks.count - 1))).unwrap_or_default();
+        // As at a real server, it is the number of bytes that makes a chunk the last one.
+        let is_early_chunk = self.terms.commits_last_chunk()
+            && chunks
+                .is_some_and(|all| all.range(log.chunks).start + (request.body.len() as u64) < self.file.len() as u64);
+        if is(&self.terms.commit) && !is_early_chunk {
             log.writes += 1;
-            log.requests.push(("commit".to_owned(), request.clone()));
+            self.note("commit", &self.terms.commit, request, &mut log);
             log.commits.push(request.header(&self.terms.idempotency_header).map(str::to_owned));
             let mishap = if let Place::Commit(mishap) = self.fault.place { Some(mishap) } else { None };
-            self.meet(mishap, request, &mut log, |log| {
+            self.meet(mishap, &self.terms.commit, request, &mut log, |log| {
                 log.deliveries += 1;
-                with_kept_fields(proving(&self.terms.commit, true), false, &self.terms.commit, &self.terms, host)
+                with_kept_fields(
+                    proving(&self.terms.commit.expecting(&values), true),
+                    false,
+                    &self.terms.commit,
+                    &self.terms,
+                    host,
+                )
             })
         } else if let Some(route) = self.terms.status.as_ref().filter(|route| is(route)) {
             if is_probe(request) {
                 return Some(proving(route, false));
             }
             let mishap = if let Place::Status(mishap) = self.fault.place { Some(mishap) } else { None };
-            self.meet(mishap, request, &mut log, |log| {
+            self.meet(mishap, route, request, &mut log, |log| {
                 log.has_struck |= self.fault.place == Place::KeyTaken;
                 proving(route, log.deliveries > 0 || self.fault.place == Place::KeyTaken)
             })
         } else if let Some((name, route)) = named.find(|(_, route)| is(route)) {
-            log.requests.push((name.clone(), request.clone()));
+            self.note(name, route, request, &mut log);
             log.writes += usize::from(self.terms.stage.contains_key(name));
             let mishap = match self.fault.place {
                 Place::Stage(mishap) if self.fault.route.as_ref() == Some(name) => Some(mishap),
                 _ => None,
             };
             let RouteReply { status, headers, body } = self.replies.get(name).cloned().unwrap_or_default();
-            let reply = Reply { status: status.unwrap_or(200), headers: headers.into_iter().collect(), body };
-            self.meet(mishap, request, &mut log, |_| {
+            let status = status.or(route.delivered.first().copied()).unwrap_or(200);
+            let reply =
+                confirming(Reply { status, headers: headers.into_iter().collect(), body }, &route.expecting(&values));
+            self.meet(mishap, route, request, &mut log, |_| {
                 with_kept_fields(reply, self.replies.contains_key(name), route, &self.terms, host)
             })
         } else {
@@ -82,18 +108,42 @@ impl Partner {
         }
     }
 
+    fn chunk(&self, index: u32) -> Option<&[u8]> {
+        let range = self.terms.chunks(self.file.len() as u64).ok().filter(|all| index < all.count)?.range(index);
+        self.file.get(usize::try_from(range.start).ok()?..usize::try_from(range.end).ok()?)
+    }
+
+    /// Keeps a request for the golden file.
+    fn note(&self, name: &str, route: &PartnerRoute, request: &Request, log: &mut Log) {
+        let shown = match self.chunk(log.chunks).filter(|_| self.takes_chunk(route)) {
+            Some(chunk) => transcript::without_chunk(request, route, chunk, log.chunks + 1),
+            None => request.clone(),
+        };
+        log.requests.push((name.to_owned(), shown));
+    }
+
+    fn takes_chunk(&self, route: &PartnerRoute) -> bool {
+        route.chunk_bytes.is_some() || (*route == self.terms.commit && self.terms.commits_last_chunk())
+    }
+
     /// Lets the request take effect and answers it, as far as the mishap allows.
     fn meet(
         &self,
         mishap: Option<Mishap>,
+        route: &PartnerRoute,
         request: &Request,
         log: &mut Log,
         effect: impl FnOnce(&mut Log) -> Reply,
     ) -> Option<Reply> {
         let mishap = mishap.filter(|_| !log.has_struck);
         log.has_struck |= mishap.is_some();
-        if !matches!(mishap, Some(Mishap::Before(_) | Mishap::Refused)) {
-            log.has_file |= self.file.is_empty() || request.body.windows(self.file.len()).any(|part| part == self.file);
+        let is_in_body = |chunk: &[u8]| chunk.is_empty() || request.body.windows(chunk.len()).any(|part| part == chunk);
+        if !matches!(mishap, Some(Mishap::Before(_) | Mishap::Refused | Mishap::Short))
+            && (self.takes_chunk(route) || self.terms.chunk_stage().is_none())
+            && self.chunk(log.chunks).is_some_and(is_in_body)
+        {
+            log.chunks += 1;
+            log.has_file = self.chunk(log.chunks).is_none();
         }
         let failure = |status| Reply {
             headers: vec![("location".to_owned(), request.target.clone())],
@@ -108,6 +158,9 @@ impl Partner {
                 status.map(failure)
             }
             Some(Mishap::Garbled) => Some(Reply::new(200, "<html>Please try again later.</html>")),
+            Some(Mishap::Short) => self.terms.chunk_stage().map(|(_, stage)| {
+                proving(&PartnerRoute { delivered_values: vec!["0".to_owned()], ..stage.clone() }, true)
+            }),
             Some(Mishap::LandsLate) => {
                 log.is_landing = true;
                 None

@@ -11,8 +11,19 @@ pub(super) fn proving(route: &PartnerRoute, has_it: bool) -> Reply {
     }
     let mut reply = Reply::new(route.delivered.first().copied().unwrap_or(200), "");
     let value = if has_it { route.delivered_values.first() } else { route.absent_values.first() };
-    if let Some(field) = &route.field {
+    if let (Some(field), Some(total)) = (&route.field, &route.total) {
+        put(&mut reply, field, if has_it { "1" } else { "0" });
+        put(&mut reply, total, "1");
+    } else if let Some(field) = &route.field {
         put(&mut reply, field, value.map_or("", String::as_str));
+    }
+    reply
+}
+
+/// Makes the reply to a chunk say that it was stored, if the route has a `field` for that.
+pub(super) fn confirming(mut reply: Reply, route: &PartnerRoute) -> Reply {
+    if let Some((field, value)) = route.field.as_ref().zip(route.delivered_values.first()) {
+        put(&mut reply, field, value);
     }
     reply
 }

@@ -4,11 +4,15 @@
 
 use std::fmt::Write as _;
 
+use waybill_remote::SIGNED_TEXTS_HEADER;
+use waybill_rules::api::{OF_A_CHUNK, PartnerRoute, placeholders};
 use waybill_rules::job::facts::Sha256;
 use waybill_simulated::http::Request;
 
+/// Carries the token of a made-up login.
+pub(super) const TOKEN_HEADER: &str = "waybill-made-up-token";
 /// The host sets these on every request.
-const OMITTED_HEADERS: [&str; 3] = ["content-length", "host", "user-agent"];
+const OMITTED_HEADERS: [&str; 5] = ["content-length", "host", "user-agent", SIGNED_TEXTS_HEADER, TOKEN_HEADER];
 const VARIES: &str = "{varies}";
 
 /// Each request comes with the name of its route.
@@ -37,10 +41,7 @@ fn one(route: &str, request: &Request, file: &[u8]) -> String {
     for (name, value) in headers {
         let _ = writeln!(text, "{name}: {value}");
     }
-    let body = match request.body.windows(file.len().max(1)).position(|part| part == file) {
-        Some(at) => [request.body.slice(..at), "{file}".into(), request.body.slice(at + file.len()..)].concat(),
-        None => request.body.to_vec(),
-    };
+    let body = body_without(request, file, "{file}");
     if !body.is_empty() {
         text.push('\n');
         for chunk in body.utf8_chunks() {
@@ -48,11 +49,49 @@ fn one(route: &str, request: &Request, file: &[u8]) -> String {
         }
         text.push('\n');
     }
+    let signed =
+        request.header(SIGNED_TEXTS_HEADER).and_then(|texts| data_encoding::BASE64.decode(texts.as_bytes()).ok());
+    if let Some(texts) = signed.filter(|texts| !texts.is_empty()) {
+        let _ = write!(text, "\n{}", String::from_utf8_lossy(&texts));
+    }
     let boundary = request.header("content-type").and_then(|kind| kind.split_once("boundary="));
     match boundary.map(|(_, boundary)| boundary.trim_matches('"')).filter(|boundary| !boundary.is_empty()) {
         Some(boundary) => text.replace(boundary, "{boundary}"),
         None => text,
     }
+}
+
+fn body_without(request: &Request, content: &[u8], placeholder: &str) -> Vec<u8> {
+    let body = &request.body;
+    match body.windows(content.len().max(1)).position(|part| part == content) {
+        Some(at) => [body.slice(..at), placeholder.to_owned().into(), body.slice(at + content.len()..)].concat(),
+        None => body.to_vec(),
+    }
+}
+
+/// Puts placeholders for a chunk, and for the values that change with the size or the content of the file.
+pub(super) fn without_chunk(request: &Request, route: &PartnerRoute, chunk: &[u8], number: u32) -> Request {
+    let varies = |template: &str| {
+        placeholders(template).any(|name| OF_A_CHUNK.contains(&name) && !matches!(name, "chunk_number" | "chunk_id"))
+    };
+    let body = body_without(request, chunk, &format!("{{chunk-{number}}}")).into();
+    let mut shown = Request { body, ..request.clone() };
+    if varies(route.target()) {
+        route.target().clone_into(&mut shown.target);
+    }
+    for (name, value) in &mut shown.headers {
+        let own = route.headers.iter().find(|(own, template)| own.eq_ignore_ascii_case(name) && varies(template));
+        if let Some((_, template)) = own {
+            value.clone_from(template);
+        }
+    }
+    shown
+}
+
+/// Puts each field of a form on a line of its own, without escapes.
+pub(super) fn with_readable_form(request: &Request) -> Request {
+    let fields = url::form_urlencoded::parse(&request.body).map(|(name, value)| format!("{name}={value}"));
+    Request { body: fields.collect::<Vec<_>>().join("\n").into(), ..request.clone() }
 }
 
 /// What two runs have in common, so that a random id does not fail the comparison.

@@ -80,7 +80,7 @@ pub async fn record(
 ) -> Result<Recording, RehearsalError> {
     let (directory, began) = (directory.as_ref(), Instant::now());
     check_name(&against.session)?;
-    let loaded = LoadedBundle::open(directory, options, Waits::Whole).await?;
+    let loaded = LoadedBundle::open(directory, options, Waits::Whole, None).await?;
     let case = match loaded.cases.as_slice() {
         [case] => case.clone(),
         cases => {

@@ -16,6 +16,7 @@ use crate::objects::parts::PartSize;
 use crate::sftp::account::SftpAccount;
 use crate::transport::asked_wait::LONGEST_WAIT_IN_ATTEMPT;
 use crate::transport::connector::{AccountFacts, AccountKey, Connector};
+use crate::transport::recipe::{SigningMode, SigningPlugin};
 use crate::transport::settings::SettingsError;
 
 /// Everything that is needed to open a session for one destination. Clones are cheap.
@@ -87,6 +88,12 @@ impl Account {
     /// The same account with the manifest's routes, or `None` if it is no account at an API.
     pub fn with_routes(&self, routes: &ApiTerms) -> Option<Self> {
         self.connector.with_routes(&Arc::new(routes.clone())).map(Self::new)
+    }
+
+    /// The same account with the plugin that signs its requests. Only an account at an API changes.
+    #[must_use]
+    pub fn with_signing(self, plugin: Arc<dyn SigningPlugin>, mode: SigningMode) -> Self {
+        self.connector.with_signing(plugin, mode).map_or(self, Self::new)
     }
 
     /// The reverse of [`Self::at`]. A transport that has no [`Endpoint`] gives one that shows its address and cannot be

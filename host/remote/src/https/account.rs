@@ -6,10 +6,12 @@ use std::sync::Arc;
 
 use waybill_rules::api::ApiTerms;
 
+use super::signing::keys::KeySettings;
 use crate::account::access::Proxy;
 use crate::account::endpoint::SecretRef;
 use crate::account::store_address::StoreAddress;
 use crate::transport::asked_wait::AskedWait;
+use crate::transport::recipe::{SigningMode, SigningPlugin};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ApiAccount {
@@ -25,6 +27,15 @@ pub(super) struct ApiAccount {
     pub presigned_origins: Vec<StoreAddress>,
     /// `None` until the manifest has been joined with the account.
     pub routes: Option<Arc<ApiTerms>>,
+    pub signing: AccountSigning,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct AccountSigning {
+    pub keys: BTreeMap<String, KeySettings>,
+    /// `None` until the bundle's plugins are loaded. Without it, no session opens whose requests must be signed.
+    pub plugin: Option<Arc<dyn SigningPlugin>>,
+    pub mode: SigningMode,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,12 +59,15 @@ pub(super) enum ApiLogin {
     OAuth(OAuthClient),
 }
 
-/// A client of OAuth 2 that gets its tokens by its own credentials (RFC 6749, section 4.4).
+/// A client of OAuth 2 that gets its tokens with its own secret, with secret fields, or with a JWT that a plugin composes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct OAuthClient {
     pub url: Url,
-    pub id: String,
-    pub secret: SecretRef,
+    /// Only a client without a secret can lack it.
+    pub id: Option<String>,
+    pub secret: Option<SecretRef>,
+    /// The fields of the form whose values are secrets, such as a refresh token.
+    pub secret_fields: BTreeMap<String, SecretRef>,
     pub scope: Option<String>,
     /// The id and the secret are fields of the form, and not a header.
     pub secret_in_body: bool,
@@ -71,7 +85,7 @@ pub(super) struct TokenTerms {
 impl ApiAccount {
     /// Servers count requests by the login, so destinations with the same one wait together.
     pub(super) fn wait(&self) -> AskedWait {
-        AskedWait(format!("{} {:?}", self.url.origin, self.login))
+        AskedWait(format!("{} {:?} {:?}", self.url.origin, self.login, self.signing.keys))
     }
 }
 
@@ -102,12 +116,18 @@ impl std::fmt::Display for Url {
 }
 
 impl ApiLogin {
-    /// The account's name, if it has one, and its secret.
-    pub(super) fn user_and_secret(&self) -> (Option<&str>, &SecretRef) {
+    pub(super) fn user(&self) -> Option<&str> {
         match self {
-            Self::Basic { user, password } => (Some(user), password),
-            Self::Token { token, .. } => (None, token),
-            Self::OAuth(client) => (Some(&client.id), &client.secret),
+            Self::Basic { user, .. } => Some(user),
+            Self::Token { .. } => None,
+            Self::OAuth(client) => client.id.as_deref(),
+        }
+    }
+
+    pub(super) fn secrets(&self) -> Vec<&SecretRef> {
+        match self {
+            Self::Basic { password: secret, .. } | Self::Token { token: secret, .. } => vec![secret],
+            Self::OAuth(client) => client.secret.iter().chain(client.secret_fields.values()).collect(),
         }
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! All sessions of this process share one token for each client of OAuth, because a new token may revoke the last. It is
 //! renewed before it expires, and after the API has refused it.
+//!
+//! A server that rotates refresh tokens is refused. Hosts only read their secrets, so they could not share or keep a new one.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -16,6 +18,7 @@ use url::form_urlencoded;
 
 use super::account::{ApiAccount, ApiLogin, OAuthClient, TokenTerms};
 use super::client::{Client, NoReply};
+use super::signer::Signer;
 use crate::account::endpoint::SecretRef;
 use crate::error::{ConnectError, RemoteError};
 use crate::transport::api::{ApiReply, Call, literal};
@@ -27,14 +30,21 @@ const AUTHORIZATION: &str = "Authorization";
 const ASSUMED_LIFETIME_SECONDS: u64 = 120;
 /// A token is not trusted to last longer than this.
 const LONGEST_LIFETIME_SECONDS: u64 = 86_400;
-/// A shorter secret would also be found where it does not stand, and its removal would garble the reply.
-const SHORTEST_REMOVED_SECRET: usize = 6;
-const REMOVED: &[u8] = b"(a secret)";
+/// A server may quote only the beginning of a secret, so this many characters count as a quotation.
+const QUOTED_CHARACTERS: usize = 8;
+const REFRESH_TOKEN: &str = "refresh_token";
 
 /// The credentials of one session. They have no `Debug`, so that they cannot be logged by accident.
 pub(super) enum Credentials {
     None,
     Fixed(Header),
+    /// Another program may renew this token, so it is read for each request. `last` serves while that fails.
+    Token {
+        place: SecretRef,
+        last: Mutex<String>,
+        name: Option<String>,
+        second: Header,
+    },
     Issued(Box<Issuer>),
 }
 
@@ -51,25 +61,35 @@ pub(super) struct Issuer {
     client: Client,
     settings: OAuthClient,
     terms: TokenTerms,
-    secret: String,
+    secret: Option<String>,
+    secret_fields: BTreeMap<String, String>,
+    signer: Signer,
     /// It is empty if the account has no second token.
     second: Header,
     /// The issuer is the API's own server, and so gets the second token too.
     shares_origin: bool,
-    current: CurrentToken,
+    current: SharedToken,
 }
 
-/// A client's current token, and when that is renewed.
-type CurrentToken = Arc<Mutex<Option<(String, Instant)>>>;
+#[derive(Default)]
+enum Token {
+    #[default]
+    Missing,
+    Valid {
+        token: String,
+        renew_at: Instant,
+    },
+    /// The server has replaced our refresh token. It is not sent again, because a server may take that for theft.
+    Rotated,
+}
 
-/// A client with another secret gets no token that the earlier secret has earned.
-fn current_token(client: &OAuthClient, terms: &TokenTerms, secret: &str) -> CurrentToken {
-    static TOKENS: std::sync::Mutex<BTreeMap<Vec<u8>, CurrentToken>> = std::sync::Mutex::new(BTreeMap::new());
-    let identity = Sha256::digest(format!(
-        "{:?}",
-        (&client.url, &client.id, &client.scope, client.secret_in_body, &terms.fields, &terms.headers, secret)
-    ));
-    Arc::clone(TOKENS.lock().unwrap_or_else(PoisonError::into_inner).entry(identity.to_vec()).or_default())
+type SharedToken = Arc<Mutex<Token>>;
+
+/// `identity` has all that goes into the request, so that no client gets a token that other credentials have earned.
+fn shared_token(identity: &str) -> SharedToken {
+    static TOKENS: std::sync::Mutex<BTreeMap<Vec<u8>, SharedToken>> = std::sync::Mutex::new(BTreeMap::new());
+    let digest = Sha256::digest(identity).to_vec();
+    Arc::clone(TOKENS.lock().unwrap_or_else(PoisonError::into_inner).entry(digest).or_default())
 }
 
 impl Credentials {
@@ -83,24 +103,19 @@ impl Credentials {
             None => Self::None,
             Some(ApiLogin::Basic { user, password }) => Self::Fixed(Header::basic(user, password.read()?).and(&second)),
             Some(ApiLogin::Token { token, header }) => {
-                Self::Fixed(Header::token(header.as_deref(), read_token(token)?).and(&second))
+                Self::Token { place: token.clone(), last: Mutex::new(read_token(token)?), name: header.clone(), second }
             }
-            Some(ApiLogin::OAuth(settings)) => Self::Issued(Box::new(Issuer {
-                client: Client::new(account, &settings.url, "oauth_url", limits)?,
-                secret: settings.secret.read()?,
-                settings: settings.clone(),
-                terms: account.token_terms.clone(),
-                second,
-                shares_origin: settings.url.origin == account.url.origin,
-                current: current_token(settings, &account.token_terms, &settings.secret.read()?),
-            })),
+            Some(ApiLogin::OAuth(settings)) => Self::Issued(Box::new(Issuer::new(account, settings, second, limits)?)),
         })
     }
 
     /// Forgets a token that the API has refused, unless another session has renewed it meanwhile.
     pub(super) async fn discard(&self, refused: &Header) {
         if let Self::Issued(issuer) = self {
-            issuer.current.lock().await.take_if(|(token, _)| refused.secrets.contains(token));
+            let mut current = issuer.current.lock().await;
+            if matches!(&*current, Token::Valid { token, .. } if refused.secrets.contains(token)) {
+                *current = Token::Missing;
+            }
         }
     }
 
@@ -109,6 +124,13 @@ impl Credentials {
         match self {
             Self::None => Ok(None),
             Self::Fixed(header) => Ok(Some(header.clone())),
+            Self::Token { place, last, name, second } => {
+                let mut last = last.lock().await;
+                if let Ok(token) = read_token(place) {
+                    *last = token;
+                }
+                Ok(Some(Header::token(name.as_deref(), last.clone()).and(second)))
+            }
             Self::Issued(issuer) => {
                 let token = Header::token(issuer.terms.token_header.as_deref(), issuer.token().await?);
                 Ok(Some(token.and(&issuer.second)))
@@ -143,9 +165,8 @@ impl Header {
 
     /// Some servers quote a request in their reply, which a plugin gets to read.
     pub(super) fn remove_from(&self, reply: &mut ApiReply) {
-        for secret in self.secrets.iter().filter(|secret| secret.len() >= SHORTEST_REMOVED_SECRET) {
-            reply.headers.retain(|(_, value)| !value.contains(secret.as_str()));
-            reply.body = without(&reply.body, secret.as_bytes());
+        for secret in &self.secrets {
+            reply.remove_secret(secret);
         }
     }
 }
@@ -159,37 +180,84 @@ fn read_token(place: &SecretRef) -> Result<String, ConnectError> {
     Ok(token)
 }
 
-fn without(mut text: &[u8], secret: &[u8]) -> Vec<u8> {
-    let mut kept = Vec::with_capacity(text.len());
-    while let Some((first, rest)) = text.split_first() {
-        if let Some(after) = text.strip_prefix(secret) {
-            kept.extend_from_slice(REMOVED);
-            text = after;
-        } else {
-            kept.push(*first);
-            text = rest;
-        }
-    }
-    kept
+fn in_form(text: &str) -> String {
+    form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
 impl Issuer {
+    fn new(
+        account: &ApiAccount,
+        settings: &OAuthClient,
+        second: Header,
+        limits: SessionLimits,
+    ) -> Result<Self, ConnectError> {
+        let (OAuthClient { url, id, scope, secret_in_body, .. }, terms) = (settings, &account.token_terms);
+        let secret = settings.secret.as_ref().map(SecretRef::read).transpose()?;
+        let secret_fields = settings.secret_fields.iter().map(|(name, place)| Ok((name.clone(), place.read()?)));
+        let secret_fields = secret_fields.collect::<Result<BTreeMap<_, _>, ConnectError>>()?;
+        let signer = Signer::of(account, url)?;
+        let credentials = (id, &secret, &secret_fields, signer.identity());
+        let identity = format!("{:?}", (url, scope, secret_in_body, &terms.fields, &terms.headers, credentials));
+        Ok(Self {
+            client: Client::new(account, url, "oauth_url", limits)?,
+            settings: settings.clone(),
+            terms: terms.clone(),
+            secret,
+            secret_fields,
+            signer,
+            second,
+            shares_origin: url.origin == account.url.origin,
+            current: shared_token(&identity),
+        })
+    }
+
     async fn token(&self) -> Result<String, NoReply> {
         let mut current = self.current.lock().await;
-        if let Some((token, _)) = current.as_ref().filter(|(_, renew_at)| Instant::now() < *renew_at) {
-            return Ok(token.clone());
+        match &*current {
+            Token::Valid { token, renew_at } if Instant::now() < *renew_at => return Ok(token.clone()),
+            Token::Rotated => return Err(self.rotated()),
+            Token::Valid { .. } | Token::Missing => {}
         }
-        let (asked_at, at) = (Instant::now(), &self.settings.url);
-        let reply = self.client.send(self.request()?).await.map_err(|failure| match failure {
+        let asked_at = Instant::now();
+        let reply = Box::pin(self.ask()).await?;
+        let issued: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+        let (token, lifetime) = self.read(&reply, &issued)?;
+        let next = issued.get(REFRESH_TOKEN).and_then(Value::as_str).filter(|next| !next.is_empty());
+        if self.secret_fields.get(REFRESH_TOKEN).zip(next).is_some_and(|(ours, next)| ours.trim() != next) {
+            *current = Token::Rotated;
+            return Err(self.rotated());
+        }
+        // The second half of its lifetime is left to a slow upload.
+        *current = Token::Valid { token: token.clone(), renew_at: asked_at + lifetime / 2 };
+        Ok(token)
+    }
+
+    fn rotated(&self) -> NoReply {
+        let OAuthClient { url, secret_fields, .. } = &self.settings;
+        let place = secret_fields.get(REFRESH_TOKEN).map(SecretRef::place).unwrap_or_default();
+        NoReply::Misconfigured(format!(
+            "{url} rotates refresh tokens, and Waybill cannot store the new one. The token in {place} may be used up, and a host sends it again only after a restart. Ask the partner for a new one that does not rotate, or have another program log in and keep `token_file` current"
+        ))
+    }
+
+    async fn ask(&self) -> Result<ApiReply, NoReply> {
+        let mut call = self.request()?;
+        // The plugin sees the headers, so the secret ones are added afterwards.
+        let signature = self.signer.sign_login(&mut call).await?;
+        if self.shares_origin {
+            self.second.add_to(&mut call)?;
+        }
+        self.client_login().add_to(&mut call)?;
+        signature.add_to(&mut call)?;
+        let at = &self.settings.url;
+        let mut reply = self.client.send(call).await.map_err(|failure| match failure {
             NoReply::Misconfigured(why) => NoReply::Misconfigured(format!("no token could be got from {at}: {why}")),
             NoReply::Unreachable(why) | NoReply::Interrupted(why) => {
                 NoReply::Unreachable(format!("no token could be got from {at}: {why}"))
             }
         })?;
-        let (token, lifetime) = self.read(&reply)?;
-        // The second half of its lifetime is left to a slow upload.
-        *current = Some((token.clone(), asked_at + lifetime / 2));
-        Ok(token)
+        signature.remove_from(&mut reply);
+        Ok(reply)
     }
 
     fn request(&self) -> Result<Call, NoReply> {
@@ -200,35 +268,59 @@ impl Issuer {
         for (name, value) in usual.into_iter().chain(further) {
             call.set_header(name, value).map_err(|error| unusable(&error))?;
         }
-        if self.shares_origin {
-            self.second.add_to(&mut call)?;
-        }
-        let mut fields = vec![("grant_type", "client_credentials")];
+        let grant = if self.secret_fields.contains_key(REFRESH_TOKEN) { REFRESH_TOKEN } else { "client_credentials" };
+        let mut fields = vec![("grant_type", grant)];
         fields.extend(scope.as_deref().map(|scope| ("scope", scope)));
-        if *secret_in_body {
-            fields.extend([("client_id", id.as_str()), ("client_secret", self.secret.as_str())]);
-        } else {
-            self.client_login().add_to(&mut call)?;
+        if *secret_in_body || self.secret.is_none() {
+            fields.extend(id.as_deref().map(|id| ("client_id", id)));
+            fields.extend(self.secret.as_deref().map(|secret| ("client_secret", secret)));
         }
-        fields.retain(|(name, _)| !self.terms.fields.contains_key(*name));
-        let mut form = form_urlencoded::Serializer::new(String::new());
-        call.body.push(literal(form.extend_pairs(fields).extend_pairs(&self.terms.fields).finish().into()));
+        for (name, value) in self.terms.fields.iter().chain(&self.secret_fields) {
+            fields.retain(|(ours, _)| ours != name);
+            fields.push((name, value));
+        }
+        call.body.push(literal(form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish().into()));
         Ok(call)
     }
 
+    /// It is empty if the client has no secret, or sends it in the form.
     fn client_login(&self) -> Header {
-        let escaped = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
-        Header::basic(&escaped(&self.settings.id), escaped(&self.secret))
+        match (&self.settings.id, &self.secret) {
+            (Some(id), Some(secret)) if !self.settings.secret_in_body => Header::basic(&in_form(id), in_form(secret)),
+            _ => Header::default(),
+        }
     }
 
-    /// Returns the new token, and its lifetime.
-    fn read(&self, reply: &ApiReply) -> Result<(String, Duration), NoReply> {
-        let OAuthClient { url, id, secret, .. } = &self.settings;
-        let issued: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+    fn quotes_secret(&self, text: &str) -> bool {
+        let of_form = self.secret.iter().chain(self.secret_fields.values()).flat_map(|one| [one.clone(), in_form(one)]);
+        let mut sent = of_form.chain(self.client_login().and(&self.second).secrets);
+        sent.any(|secret| text.contains(&secret.trim().chars().take(QUOTED_CHARACTERS).collect::<String>()))
+    }
+
+    /// What to do after the server has refused the login with this code.
+    fn advice(&self, code: Option<&str>) -> String {
+        let OAuthClient { id, secret, secret_fields, .. } = &self.settings;
+        if let Some(place) = secret_fields.get(REFRESH_TOKEN).filter(|_| code == Some("invalid_grant")) {
+            return format!(
+                "the refresh token in {} may have expired, or been revoked or rotated; ask the partner for a new one that does not rotate",
+                place.place()
+            );
+        }
+        let client = id.as_ref().map_or_else(|| "our login".to_owned(), |id| format!("the client {id:?}"));
+        let fields = secret_fields.iter().map(|(name, place)| format!("`{name}` in {}", place.place()));
+        let secrets: Vec<_> = secret.iter().map(|secret| format!("the {secret}")).chain(fields).collect();
+        let with = if secrets.is_empty() { "its key in `request_keys`".to_owned() } else { secrets.join(" and ") };
+        format!(
+            "have the partner check {client} with {with}, or correct `oauth_scope`, `oauth_fields`, `oauth_headers` or `oauth_secret_in_body` in destinations.toml"
+        )
+    }
+
+    /// Returns the new token, and its lifetime. `issued` is the reply's body.
+    fn read(&self, reply: &ApiReply, issued: &Value) -> Result<(String, Duration), NoReply> {
+        let url = &self.settings.url;
         let texts = ["error", "error_description"].into_iter().filter_map(|field| issued.get(field)?.as_str());
-        let sent = self.client_login().and(&self.second).secrets;
         let error = texts
-            .filter(|text| !sent.iter().chain([&self.secret]).any(|secret| text.contains(secret.as_str())))
+            .filter(|text| !self.quotes_secret(text))
             .map(excerpt)
             .reduce(|code, words| format!("{code}: {words}"));
         let said = error.map(|error| format!(" ({error})"));
@@ -246,9 +338,10 @@ impl Issuer {
                 Ok((token.to_owned(), Duration::from_secs(seconds)))
             }
             None if reply.says_unavailable() || reply.is_cut => Err(NoReply::Unreachable(answered)),
-            None if matches!(reply.status, 400 | 401 | 403) => Err(NoReply::Misconfigured(format!(
-                "{answered}; have the partner check the client {id:?} with the {secret}, or correct `oauth_scope`, `oauth_fields`, `oauth_headers` or `oauth_secret_in_body` in destinations.toml"
-            ))),
+            None if matches!(reply.status, 400 | 401 | 403) => {
+                let advice = self.advice(issued.get("error").and_then(Value::as_str));
+                Err(NoReply::Misconfigured(format!("{answered}; {advice}")))
+            }
             None => Err(NoReply::Misconfigured(format!(
                 "{answered} and no token; correct `oauth_url` in destinations.toml"
             ))),

@@ -1,8 +1,8 @@
 //! The transport for a partner's API over HTTPS.
 //!
 //! `settings` reads the operator's address and credentials into an `account`. `client` sends one request over a
-//! connection of its own, `credentials` authorizes it, and `session` opens and observes. The routes are the manifest's,
-//! and `writer` decides when the commit may be sent.
+//! connection of its own, `credentials` authorizes it, `signer` signs it, and `session` opens and observes. The routes
+//! are the manifest's, and `writer` decides when the commit may be sent.
 //!
 //! Promised:
 //! - No request is repeated, for any reason, and no redirect is followed.
@@ -21,3 +21,5 @@ mod credentials;
 mod presigned;
 mod session;
 pub(crate) mod settings;
+mod signer;
+pub(crate) mod signing;

@@ -3,6 +3,8 @@
 //! Its origin must be one that the operator has listed, and it gets neither a secret header nor our certificate. Only the
 //! origin is ever quoted, because the rest of the address is a credential.
 
+use waybill_rules::api::PRESIGNED_REPLY_HEADERS;
+
 use super::account::{ApiAccount, Url};
 use super::client::{Client, NoReply};
 use crate::transport::api::{ApiReply, Call};
@@ -27,7 +29,7 @@ pub(super) async fn send(client: &Client, call: Call) -> Result<ApiReply, NoRepl
     let is_download = call.method.is_safe();
     let mut reply = client.send(call).await?;
     // A store's replies quote the address and its signature.
-    reply.headers.retain(|(name, _)| name == "etag");
+    reply.headers.retain(|(name, _)| PRESIGNED_REPLY_HEADERS.contains(&name.as_str()));
     if !(is_download && reply.is_accepted) {
         reply.body.clear();
     }

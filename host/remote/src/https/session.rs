@@ -16,8 +16,9 @@ use waybill_rules::stored_text::{ANSWERED, GOT};
 
 use super::account::{ApiAccount, Url};
 use super::client::{Client, NoReply};
-use super::credentials::Credentials;
+use super::credentials::{Credentials, Header};
 use super::presigned;
+use super::signer::Signer;
 use crate::error::{ConnectError, CreateError, Refusal, RemoteError};
 use crate::transport::api::{ApiReply, ApiRequest, Call, Reach, made_up_ids, made_up_key};
 use crate::transport::asked_wait::{AskedWait, LONGEST_WAIT_IN_ATTEMPT, SHORT_WAIT};
@@ -37,6 +38,7 @@ pub(super) struct HttpsTransport {
     limits: SessionLimits,
     client: Client,
     credentials: Credentials,
+    signer: Signer,
     routes: Arc<ApiTerms>,
     /// The pause before each request, once the server has asked for a short one. It keeps the commit from being turned away.
     pace: OnceLock<Duration>,
@@ -65,6 +67,7 @@ impl Session {
             limits: *limits,
             client,
             credentials: Credentials::of(account, *limits)?,
+            signer: Signer::of(account, &account.url)?,
             routes,
             pace: OnceLock::new(),
         };
@@ -93,19 +96,37 @@ impl HttpsTransport {
         self.send_once(copy, SHORT_WAIT).await
     }
 
-    async fn send_once(&self, mut call: Call, longest_wait: Duration) -> Result<ApiReply, NoReply> {
+    async fn send_once(&self, call: Call, longest_wait: Duration) -> Result<ApiReply, NoReply> {
         if let Some(pace) = self.pace.get() {
             tokio::time::sleep(*pace).await;
         }
         self.client.wait.obey(longest_wait).await.map_err(NoReply::Unreachable)?;
-        let Some(header) = self.credentials.header().await? else { return self.client.send(call).await };
-        header.add_to(&mut call)?;
-        let mut reply = self.client.send(call).await?;
-        header.remove_from(&mut reply);
+        let header = self.credentials.header().await?.unwrap_or_default();
+        let reply = self.send_signed(call, &header).await?;
         if reply.status == 401 {
             self.credentials.discard(&header).await;
         }
         Ok(reply)
+    }
+
+    /// All waiting is over by now, so the signature is fresh when it is sent.
+    async fn send_signed(&self, mut call: Call, header: &Header) -> Result<ApiReply, NoReply> {
+        let signature = self.signer.sign(&mut call).await?;
+        header.add_to(&mut call)?;
+        signature.add_to(&mut call)?;
+        let mut reply = self.client.send(call).await?;
+        signature.remove_from(&mut reply);
+        header.remove_from(&mut reply);
+        Ok(reply)
+    }
+
+    /// Does all that signing needs, the login included, and leaves the signature with the call.
+    async fn sign_ahead(&self, call: &mut Call) -> Result<(), NoReply> {
+        let header = self.credentials.header().await?.unwrap_or_default();
+        *call.signature = self.signer.sign(call).await?;
+        let mut trial = call.head();
+        header.add_to(&mut trial)?;
+        call.signature.add_to(&mut trial)
     }
 
     /// Finds out before cutoff 2 whether a delivery has a chance. Only a status route can test the credentials.
@@ -114,7 +135,8 @@ impl HttpsTransport {
         let Some(route) = &self.routes.status else {
             self.client.wait.obey(SHORT_WAIT).await.map_err(NoReply::Unreachable)?;
             self.credentials.header().await?;
-            let reply = self.client.send(Call::bare("OPTIONS", String::new()).map_err(unusable)?).await?;
+            let call = Call { route: "probe".to_owned(), ..Call::bare("OPTIONS", String::new()).map_err(unusable)? };
+            let reply = self.send_signed(call, &Header::default()).await?;
             // Servers refuse this method in many ways, among them 500 and 501.
             if matches!(reply.status, 429 | 502..=504) {
                 return Err(NoReply::Unreachable(format!("it answered {}", reply.status_in_words())));
@@ -131,9 +153,12 @@ impl HttpsTransport {
             _ if reply.says_unavailable() || self.client.wait.left().is_some() => {
                 return Err(NoReply::Unreachable(answered));
             }
+            401 | 403 if self.signer.is_needed() => {
+                "; check the credentials and `request_keys` in destinations.toml, this machine's clock, and that the plugin signs what the partner specifies"
+            }
             401 | 403 => "; have the partner check our credentials, or correct them in destinations.toml",
             300..=399 => ", and redirects are never followed; correct `url` in destinations.toml, or [api.status]",
-            _ if route.meaning(reply.status, &reply.body) == Meaning::Delivered => {
+            _ if reply.meaning(route) == Meaning::Delivered => {
                 " for a made-up delivery, so that reply proves nothing; correct [api.status] in partner.toml"
             }
             _ => return Ok(()),
@@ -195,6 +220,17 @@ impl Transport for Session {
         .await
     }
 
+    async fn sign_ahead(&self, call: &mut Call) -> Result<(), RemoteError> {
+        let transport = &self.inner.transport;
+        if call.reach != Reach::Route || !transport.signer.is_needed() {
+            return Ok(());
+        }
+        transport.sign_ahead(call).await.map_err(|failure| match failure {
+            NoReply::Misconfigured(why) => RemoteError::forbidden(why),
+            NoReply::Unreachable(why) | NoReply::Interrupted(why) => RemoteError::NotSent { why },
+        })
+    }
+
     async fn call(&self, mut call: Call) -> Result<ApiReply, RemoteError> {
         let HttpsTransport { account, limits, .. } = &self.inner.transport;
         match call.reach {
@@ -233,7 +269,7 @@ impl Transport for Session {
         }
         let reply = self.call(status_call(route, name, key, ids)?).await?;
         let name = if self.inner.transport.routes.asks_by_id() { fields_in_words(ids) } else { name.to_owned() };
-        Ok(match route.meaning(reply.status, &reply.body) {
+        Ok(match reply.meaning(route) {
             Meaning::Delivered => {
                 Found::Present(Entry { name, kind: DELIVERY.to_owned(), bytes: None, modified: None })
             }

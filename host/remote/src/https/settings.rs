@@ -7,10 +7,12 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use hyper::header::HeaderName;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use waybill_rules::api::ApiTerms;
 
-use super::account::{ApiAccount, ApiLogin, OAuthClient, TokenTerms, Url};
+use super::account::{AccountSigning, ApiAccount, ApiLogin, OAuthClient, TokenTerms, Url};
 use super::session::Session;
+use super::signing::keys::{self, WrittenKey};
 use crate::account::endpoint::SecretRef;
 use crate::account::store_address::StoreAddress;
 use crate::account::written::{SettingFault, WrittenProxy, WrittenSecret};
@@ -18,13 +20,14 @@ use crate::error::ConnectError;
 use crate::transport::asked_wait::AskedWait;
 use crate::transport::connector::{AccountFacts, AccountKey, AccountKeyPurpose, Connector, Login};
 use crate::transport::limits::SessionLimits;
+use crate::transport::recipe::{SigningMode, SigningPlugin};
 use crate::transport::requests::Transport;
 use crate::transport::settings::{Settings, required_text};
 
 /// The headers that say where a request goes and how it is framed.
 const FRAMING_HEADERS: [&str; 7] =
     ["connection", "content-length", "content-type", "expect", "host", "transfer-encoding", "upgrade"];
-/// The fields of a request for a token that are secrets.
+/// The fields of a request for a token that are always secrets.
 const SECRET_FIELDS: [&str; 4] = ["client_assertion", "client_secret", "password", "refresh_token"];
 
 #[derive(Deserialize)]
@@ -44,12 +47,14 @@ pub(crate) struct WrittenApi {
     oauth_scope: Option<String>,
     oauth_secret_in_body: Option<bool>,
     #[serde(default)]
-    oauth_fields: BTreeMap<String, String>,
+    oauth_fields: BTreeMap<String, WrittenField>,
     #[serde(default)]
     oauth_headers: BTreeMap<String, String>,
     second_token_header: Option<String>,
     second_token_file: Option<PathBuf>,
     second_token_env: Option<String>,
+    #[serde(default)]
+    request_keys: BTreeMap<String, WrittenKey>,
     client_certificate_file: Option<PathBuf>,
     client_key_file: Option<PathBuf>,
     client_key_env: Option<String>,
@@ -59,6 +64,16 @@ pub(crate) struct WrittenApi {
     proxy: Option<String>,
     proxy_password_file: Option<PathBuf>,
     proxy_password_env: Option<String>,
+}
+
+/// A value of `oauth_fields`.
+#[derive(Deserialize)]
+#[serde(untagged, deny_unknown_fields)]
+enum WrittenField {
+    Text(String),
+    File { file: PathBuf },
+    Variable { env: String },
+    Other(IgnoredAny),
 }
 
 impl Settings for WrittenApi {
@@ -104,6 +119,7 @@ impl Settings for WrittenApi {
             proxy,
             presigned_origins,
             routes: None,
+            signing: AccountSigning { keys: keys::check_all(&self.request_keys, bundle)?, ..AccountSigning::default() },
         }))
     }
 }
@@ -139,27 +155,55 @@ impl WrittenApi {
             || self.oauth_secret_in_body.is_some()
             || !self.oauth_fields.is_empty()
             || !self.oauth_headers.is_empty();
-        match (&self.oauth_url, self.oauth_client.as_deref(), secret.password("oauth_secret", bundle)?) {
-            (None, None, None) if !has_options => Ok(None),
-            (Some(address), id @ Some(_), Some(secret)) => Ok(Some(ApiLogin::OAuth(OAuthClient {
+        let (secret, secret_fields) = (secret.password("oauth_secret", bundle)?, self.secret_fields(bundle)?);
+        let is_complete = if secret.is_some() {
+            self.oauth_client.is_some()
+        } else {
+            !secret_fields.is_empty() || !self.request_keys.is_empty()
+        };
+        match &self.oauth_url {
+            None if !has_options && secret.is_none() && self.oauth_client.is_none() => Ok(None),
+            Some(address) if is_complete => Ok(Some(ApiLogin::OAuth(OAuthClient {
                 url: url("oauth_url", address)?,
-                id: required_text("oauth_client", id)?,
+                id: self.oauth_client.as_deref().map(|id| required_text("oauth_client", Some(id))).transpose()?,
                 secret,
+                secret_fields,
                 scope: self.oauth_scope.clone(),
                 secret_in_body: self.oauth_secret_in_body.unwrap_or(false),
             }))),
-            _ => Err(incomplete("OAuth", "`oauth_url`, `oauth_client`", "oauth_secret")),
+            _ => Err(SettingFault::new(
+                "url",
+                "OAuth needs `oauth_url` and a credential: `oauth_client` with oauth_secret_file or oauth_secret_env, a secret in `oauth_fields`, or `request_keys` for a JWT; add what is missing",
+            )),
         }
+    }
+
+    fn secret_fields(&self, bundle: &Path) -> Result<BTreeMap<String, SecretRef>, SettingFault> {
+        let wrong = |what: &str| Err(SettingFault::new("oauth_fields", what));
+        let mut secrets = BTreeMap::new();
+        for (name, value) in &self.oauth_fields {
+            let place = match value {
+                WrittenField::File { file } => SecretRef::PasswordFile(bundle.join(file)),
+                WrittenField::Variable { env } => SecretRef::PasswordEnv(env.clone()),
+                WrittenField::Text(_) if SECRET_FIELDS.contains(&name.as_str()) => {
+                    return wrong(&format!(
+                        r#"`{name}` would put a secret into this file; move it to a file of its own, and write {name} = {{ file = "PATH" }} (for `partner add`: --oauth-field-file)"#
+                    ));
+                }
+                WrittenField::Text(_) => continue,
+                WrittenField::Other(_) => {
+                    return wrong(
+                        r#"each value of `oauth_fields` must be a text, { file = "PATH" } or { env = "NAME" }"#,
+                    );
+                }
+            };
+            secrets.insert(name.clone(), place);
+        }
+        Ok(secrets)
     }
 
     fn token_terms(&self) -> Result<TokenTerms, SettingFault> {
         self.token_header.iter().try_for_each(|name| check_header("token_header", name))?;
-        if let Some(field) = SECRET_FIELDS.iter().find(|field| self.oauth_fields.contains_key(**field)) {
-            let what = format!(
-                "`{field}` would put a secret into this file; only the client's secret can be sent, with oauth_secret_file and `oauth_secret_in_body = true`"
-            );
-            return Err(SettingFault::new("oauth_fields", what));
-        }
         for (name, value) in &self.oauth_headers {
             check_header("oauth_headers", name)?;
             let what = if name.eq_ignore_ascii_case("authorization") {
@@ -171,8 +215,11 @@ impl WrittenApi {
             };
             return Err(SettingFault::new("oauth_headers", what));
         }
+        let plain = self.oauth_fields.iter().filter_map(|(name, value)| {
+            if let WrittenField::Text(text) = value { Some((name.clone(), text.clone())) } else { None }
+        });
         Ok(TokenTerms {
-            fields: self.oauth_fields.clone(),
+            fields: plain.collect(),
             headers: self.oauth_headers.clone(),
             token_header: self.token_header.clone(),
         })
@@ -221,26 +268,31 @@ impl Connector for ApiAccount {
     }
 
     fn facts(&self) -> AccountFacts {
-        let (user, secret) = self.login.as_ref().map(ApiLogin::user_and_secret).unzip();
-        let login = user.flatten().zip(secret).map(|(user, secret)| Login {
+        let user = self.login.as_ref().and_then(ApiLogin::user);
+        let secret = self.login.iter().flat_map(ApiLogin::secrets).next();
+        let secret = secret.or_else(|| self.signing.keys.values().map(|key| &key.secret).next());
+        let login = user.zip(secret).map(|(user, secret)| Login {
             user: user.to_owned(),
             secret: secret.clone(),
-            credentials: format!("{:?}", (&self.url.origin, &self.login)),
+            credentials: format!("{:?}", (&self.url.origin, &self.login, &self.signing.keys)),
         });
         let own_certificate = self.client_certificate.iter().map(|(file, _)| file);
         let status = self.routes.as_ref().and_then(|routes| routes.status.as_ref());
+        let mut digested = vec![("url", serde_json::json!(self.url.to_string())), ("user", serde_json::json!(user))];
+        if !self.presigned_origins.is_empty() {
+            digested.push(("presigned_origins", self.presigned_origins.iter().map(ToString::to_string).collect()));
+        }
+        if !self.signing.keys.is_empty() {
+            digested.push(("request_keys", serde_json::json!(self.signing.keys)));
+        }
         AccountFacts {
             in_words: self.url.to_string(),
             address: Some(self.url.origin.to_string()),
             folder: format!("{}/", self.url.path),
             server: self.url.origin.to_string(),
             certificate_files: self.ca_file.iter().chain(own_certificate).cloned().collect(),
-            digested: if self.presigned_origins.is_empty() {
-                serde_json::json!({ "url": self.url.to_string(), "user": user.flatten() })
-            } else {
-                let origins: Vec<_> = self.presigned_origins.iter().map(ToString::to_string).collect();
-                serde_json::json!({ "url": self.url.to_string(), "user": user.flatten(), "presigned_origins": origins })
-            },
+            digested: digested.into_iter().collect(),
+            request_keys: self.signing.keys.keys().cloned().collect(),
             checked_identity: Some(serde_json::json!([secret.map(SecretRef::place), status]).to_string()),
             routes: Some(self.routes.as_deref().map(ApiTerms::in_words).unwrap_or_default()),
             login,
@@ -253,10 +305,9 @@ impl Connector for ApiAccount {
     }
 
     async fn keys(&self) -> Vec<AccountKey> {
-        let of_login = self.login.iter().map(|login| match login {
-            ApiLogin::Basic { password, .. } => (AccountKeyPurpose::Password, password),
-            ApiLogin::Token { .. } | ApiLogin::OAuth(_) => (AccountKeyPurpose::Token, login.user_and_secret().1),
-        });
+        let has_password = matches!(self.login, Some(ApiLogin::Basic { .. }));
+        let purpose = if has_password { AccountKeyPurpose::Password } else { AccountKeyPurpose::Token };
+        let of_login = self.login.iter().flat_map(ApiLogin::secrets).map(|secret| (purpose, secret));
         let of_certificate = self.client_certificate.iter().map(|(_, key)| (AccountKeyPurpose::Login, key));
         let second = self.second_token.iter().map(|(_, token)| (AccountKeyPurpose::Token, token));
         let described = of_login.chain(second).chain(of_certificate).map(|(purpose, secret)| AccountKey {
@@ -264,7 +315,17 @@ impl Connector for ApiAccount {
             problem: secret.read().err().map(|error| error.to_string()),
             ..AccountKey::new(purpose)
         });
-        described.collect()
+        let of_requests = self.signing.keys.values().map(|key| AccountKey {
+            kept_in: Some(key.secret.place()),
+            problem: key.read().err().map(|error| error.to_string()),
+            ..AccountKey::new(AccountKeyPurpose::Login)
+        });
+        described.chain(of_requests).collect()
+    }
+
+    fn with_signing(&self, plugin: Arc<dyn SigningPlugin>, mode: SigningMode) -> Option<Arc<dyn Connector>> {
+        let signing = AccountSigning { keys: self.signing.keys.clone(), plugin: Some(plugin), mode };
+        Some(Arc::new(Self { signing, ..self.clone() }))
     }
 
     fn with_routes(&self, routes: &Arc<ApiTerms>) -> Option<Arc<dyn Connector>> {

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use waybill_rules::api::{ApiTerms, MADE_UP_KEY, PartnerRoute, ReplyFields, fill};
+use waybill_rules::api::{ApiTerms, MADE_UP_KEY, Meaning, PartnerRoute, ReplyFields, fill};
 
 use crate::error::RemoteError;
 use crate::transport::new_file::{Content, NewFile, UploadVisibility};
+use crate::transport::signature::Signature;
 
 /// The most bytes that a plugin may put into a body, and that it gets of a reply, as the plugin interface promises.
 pub(crate) const MAX_BODY_BYTES: usize = 1024 * 1024;
@@ -18,9 +19,11 @@ pub(crate) const MAX_BODY_BYTES: usize = 1024 * 1024;
 pub(crate) const MAX_ARGUMENT_BYTES: usize = 1024;
 /// The most bytes of a result's reply in which the host itself looks for fields.
 pub(crate) const MAX_PARSED_BYTES: usize = 8 << 20;
+/// A shorter secret would also be found where it does not stand, and its removal would garble the reply.
+const SHORTEST_REMOVED_SECRET: usize = 6;
 
 /// Everything that could have a meaning in a URL.
-const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+pub(crate) const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// What a plugin contributes to a request.
 #[derive(Debug, Clone, Default)]
@@ -34,7 +37,7 @@ pub struct ApiRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BodyPiece {
     Literal(Vec<u8>),
-    /// The host inserts the built file here.
+    /// The host inserts the built file here, or its next chunk.
     File,
 }
 
@@ -45,7 +48,7 @@ pub struct ApiReply {
     /// The names are in lower case.
     pub headers: Vec<(String, String)>,
     pub body: Vec<u8>,
-    /// For the commit, the reply proves the delivery. For any other request, its status is from 200 to 299.
+    /// The reply proves the delivery, or that a chunk is stored. For any other request, its status is from 200 to 299.
     pub is_accepted: bool,
     /// The body ended early, or was too long.
     pub(crate) is_cut: bool,
@@ -58,10 +61,14 @@ pub enum ApiTrouble {
     Passing,
     /// A person must do what the text says.
     NeedsAttention(String),
+    /// The API has called the upload complete before the commit, so the partner may have acted on it.
+    CompletedEarly(String),
 }
 
 /// A request that is ready to be sent.
 pub(crate) struct Call {
+    /// The route's name, as the plugin's `sign` gets it.
+    pub route: String,
     pub method: Method,
     /// The path and the query, below the destination's `url`.
     pub target: String,
@@ -71,6 +78,8 @@ pub(crate) struct Call {
     pub most_reply_bytes: usize,
     /// The caller pauses and asks again after a 429, so that does not end the session.
     pub outlasts_throttling: bool,
+    /// It is empty unless the request was signed ahead of its sending.
+    pub signature: Box<Signature>,
 }
 
 /// What the target of a call is.
@@ -96,9 +105,27 @@ impl ApiReply {
         reason.map_or_else(|| self.status.to_string(), |reason| format!("{} {reason}", self.status))
     }
 
+    pub(crate) fn meaning(&self, route: &PartnerRoute) -> Meaning {
+        route.meaning(self.status, &self.headers, &self.body)
+    }
+
     /// True if the server cannot serve anybody now.
     pub(crate) const fn says_unavailable(&self) -> bool {
         matches!(self.status, 408 | 429 | 500..)
+    }
+
+    /// Some servers quote a request in their reply, which a plugin gets to read.
+    pub(crate) fn remove_secret(&mut self, secret: &str) {
+        if secret.len() < SHORTEST_REMOVED_SECRET {
+            return;
+        }
+        self.headers.retain(|(_, value)| !value.contains(secret));
+        let mut kept = Vec::with_capacity(self.body.len());
+        for chunk in self.body.utf8_chunks() {
+            kept.extend_from_slice(chunk.valid().replace(secret, "(a secret)").as_bytes());
+            kept.extend_from_slice(chunk.invalid());
+        }
+        self.body = kept;
     }
 
     /// Fails unless the whole body has arrived.
@@ -130,6 +157,7 @@ impl Call {
             Some(name) => Self { reach: Reach::Presigned, ..Self::bare(route.method(), value(name)?)? },
             None => Self::bare(route.method(), fill(route.target(), |name| in_url(name, &value(name)?))?)?,
         };
+        call.route.clone_from(&route.name);
         for (name, template) in &route.headers {
             call.set_header(name, &fill(template, value)?)?;
         }
@@ -153,6 +181,7 @@ impl Call {
     pub(crate) fn bare(method: &str, target: String) -> Result<Self, RemoteError> {
         let method = Method::from_bytes(method.as_bytes()).map_err(|error| invalid(error.to_string()))?;
         Ok(Self {
+            route: String::new(),
             method,
             target,
             headers: HeaderMap::new(),
@@ -160,18 +189,26 @@ impl Call {
             reach: Reach::Route,
             most_reply_bytes: MAX_BODY_BYTES,
             outlasts_throttling: false,
+            signature: Box::default(),
         })
     }
 
     /// A copy of a request that only reads, and so can be repeated.
     pub(crate) fn copy_of_read(&self) -> Option<Self> {
-        (self.method.is_safe() && self.body.is_empty()).then(|| Self {
+        (self.method.is_safe() && self.body.is_empty()).then(|| self.head())
+    }
+
+    /// A copy without the body and the signature.
+    pub(crate) fn head(&self) -> Self {
+        Self {
+            route: self.route.clone(),
             method: self.method.clone(),
             target: self.target.clone(),
             headers: self.headers.clone(),
             body: Vec::new(),
+            signature: Box::default(),
             ..*self
-        })
+        }
     }
 
     /// An error never quotes the value.

@@ -12,6 +12,7 @@ use crate::account::endpoint::{Endpoint, SecretRef};
 use crate::error::ConnectError;
 use crate::transport::asked_wait::AskedWait;
 use crate::transport::limits::SessionLimits;
+use crate::transport::recipe::{SigningMode, SigningPlugin};
 use crate::transport::requests::Transport;
 
 /// It holds references to secrets, never the secrets themselves, so it can be logged and compared.
@@ -43,6 +44,11 @@ pub(crate) trait Connector: Comparable + std::fmt::Debug + Send + Sync {
 
     /// The same account with the manifest's routes, if it is one at an API.
     fn with_routes(&self, _routes: &Arc<ApiTerms>) -> Option<Arc<dyn Connector>> {
+        None
+    }
+
+    /// The same account with the plugin that signs its requests, if it is one at an API.
+    fn with_signing(&self, _plugin: Arc<dyn SigningPlugin>, _mode: SigningMode) -> Option<Arc<dyn Connector>> {
         None
     }
 
@@ -81,6 +87,8 @@ pub struct AccountFacts {
     pub checked_identity: Option<String>,
     /// It is set for an API, and has a sentence for each route.
     pub routes: Option<Vec<String>>,
+    /// The names of the keys that sign the requests to an API.
+    pub request_keys: Vec<String>,
 }
 
 /// A login with a user's name.

@@ -154,6 +154,11 @@ pub(crate) trait Transport: Lifecycle {
         Err(not_offered(Support::Lacking("this destination is no API")))
     }
 
+    /// Signs a request to an API without sending it, so that a failure shows before the publish fence.
+    async fn sign_ahead(&self, _call: &mut Call) -> Result<(), RemoteError> {
+        Ok(())
+    }
+
     /// Observes the final name of the delivery with this key. Only an API needs the key, or its own ids.
     async fn stat_delivery(&self, name: &str, _key: &str, _ids: &ReplyFields) -> Result<Found, RemoteError> {
         self.stat(name).await

@@ -14,40 +14,52 @@ use waybill_rules::api::{ApiTerms, COMMIT, Meaning, PartnerRoute};
 use waybill_rules::job::evidence::{Acknowledged, Answer, Receipt};
 use waybill_rules::stored_text::GOT;
 
+use super::chunks::commit_route;
 use super::{Inner, SentFile, Writer};
 use crate::error::RemoteError;
-use crate::gate::quoted;
+use crate::gate::{ApiWrite, quoted};
 use crate::transport::api::{ApiReply, ApiRequest, ApiTrouble, Call, MAX_BODY_BYTES, MAX_PARSED_BYTES};
 use crate::transport::asked_wait::LONGEST_WAIT_IN_ATTEMPT;
 use crate::transport::new_file::{Content, NewFile, UploadVisibility};
 
 impl Writer {
-    /// Sends a request to one of the routes that prepare the commit.
-    pub async fn stage(&self, route: &str, request: ApiRequest) -> Result<ApiReply, RemoteError> {
+    /// How many chunks must be staged before the commit.
+    pub fn chunks_to_stage(&self) -> Result<u32, RemoteError> {
         let routes = self.routes()?;
-        let Some(route) = routes.stage.get(route).cloned() else {
-            return Err(RemoteError::forbidden(format!("{} is not a route under [api.stage]", quoted(route))));
+        Ok(if routes.chunk_stage().is_some() { self.inner.chunks(&routes)?.stageable } else { 0 })
+    }
+
+    /// Sends a request to one of the routes that prepare the commit.
+    pub async fn stage(&self, name: &str, request: ApiRequest) -> Result<ApiReply, RemoteError> {
+        let routes = self.routes()?;
+        let Some(route) = routes.stage.get(name).cloned() else {
+            return Err(RemoteError::forbidden(format!("{} is not a route under [api.stage]", quoted(name))));
         };
-        let carries_file = request.carries_file();
-        let call = self.inner.compose(&route, request, self.inner.parts.lost.clone(), UploadVisibility::AtOnce)?;
-        if routes.commit.matches(call.method.as_str(), &call.target) {
-            return Err(RemoteError::forbidden("with these arguments, the request would be the commit"));
-        }
+        let write = self.inner.plan(&routes, &request)?;
+        // The gate's refusal says more than a placeholder without a value would.
+        self.inner.gate().clone().ask_to_stage(name, write)?;
+        let mut call =
+            self.inner.compose(&route, write, self.inner.parts.lost.clone(), UploadVisibility::AtOnce).await?;
+        require_own_route(&routes, &route, &call)?;
+        self.inner.sign(&route, &mut call).await?;
         self.inner.require_job_owned()?;
-        self.inner.gate().ask_to_stage(carries_file)?;
+        self.inner.gate().ask_to_stage(name, write)?;
+        let ApiWrite { chunks, chunk, .. } = write;
         self.run(|inner| async move {
             let mut reply = inner.parts.session.transport.call(call).await.and_then(ApiReply::whole);
             inner.note_trouble(&route, &reply);
+            if let Some(index) = chunk.filter(|_| route.chunk_bytes.is_some()) {
+                reply = reply.and_then(|reply| inner.judge_chunk(&routes, &route, (chunks, index), reply));
+            }
             if let Ok(accepted) = &reply
                 && accepted.is_accepted
                 && let Err(why) = inner.keep_from(&routes, &route, accepted).await
             {
                 reply = Err(RemoteError::NotSent { why });
             }
-            if carries_file {
-                let is_whole = reply.as_ref().is_ok_and(|reply| reply.is_accepted);
+            if chunk.is_some() {
+                let is_whole = inner.gate().staged(chunks, reply.as_ref().is_ok_and(|reply| reply.is_accepted));
                 inner.outcome().sent = is_whole.then(|| inner.sent_file());
-                inner.gate().sent(is_whole, true);
             } else {
                 inner.gate().ended();
             }
@@ -56,34 +68,40 @@ impl Writer {
         .await
     }
 
-    /// Sends the stages that the host sends by itself, and then the one irreversible request. `request` goes to the first of
-    /// them that has no body of its own.
-    pub async fn commit(&self, mut request: ApiRequest) -> Result<ApiReply, RemoteError> {
+    /// Sends the stages that the host sends by itself, and then the one irreversible request. `request` goes to those
+    /// that have no body of their own.
+    pub async fn commit(&self, request: ApiRequest) -> Result<ApiReply, RemoteError> {
         let routes = self.routes()?;
+        let request_to = |route: &PartnerRoute| {
+            if route.body.is_none() || routes.steps.is_empty() { request.clone() } else { ApiRequest::default() }
+        };
         for (name, route) in routes.steps.iter().filter_map(|name| routes.stage.get_key_value(name)) {
-            let own = if route.body.is_none() { std::mem::take(&mut request) } else { ApiRequest::default() };
-            let mut reply = self.stage(name, own).await?;
-            if !reply.is_accepted {
-                reply.body = [format!("(to {}) ", route.request).into_bytes(), reply.body].concat();
-                return Ok(reply);
+            let times = if route.chunk_bytes.is_some() { self.chunks_to_stage()? } else { 1 };
+            for _ in 0..times {
+                let mut reply = self.stage(name, request_to(route)).await?;
+                if !reply.is_accepted {
+                    reply.body = [format!("(to {}) ", route.request).into_bytes(), reply.body].concat();
+                    return Ok(reply);
+                }
             }
         }
-        self.commit_only(request).await
+        self.commit_only(request_to(&routes.commit)).await
     }
 
     async fn commit_only(&self, request: ApiRequest) -> Result<ApiReply, RemoteError> {
-        let (routes, parts, carries_file) = (self.routes()?, &self.inner.parts, request.carries_file());
+        let (routes, parts) = (self.routes()?, &self.inner.parts);
+        let write = self.inner.plan(&routes, &request)?;
+        // A call that the gate will refuse must not change the recorded ids.
+        let _ = self.inner.gate().clone().ask_to_commit(write)?;
         // Of two arguments with one name, the first is sent.
         let arguments =
             request.arguments.iter().rev().filter(|(name, _)| routes.keeps_argument(name)).cloned().collect();
         // After the fence, losing the job does not stop the request.
         let visibility = UploadVisibility::AtTheEnd { not_after: parts.times.not_after };
-        let mut call = self.inner.compose(&routes.commit, request, CancellationToken::new(), visibility)?;
+        let mut call = self.inner.compose(&routes.commit, write, CancellationToken::new(), visibility).await?;
         call.set_header(&routes.idempotency_header, &self.inner.idempotency_key())?;
-        // A call that the gate will refuse must not change the recorded ids.
-        let _ = self.inner.gate().clone().ask_to_commit(carries_file)?;
         self.inner.keep(&routes, arguments).await.map_err(|why| RemoteError::NotSent { why })?;
-        if routes.asks_by_id() {
+        if routes.asks_by_id() || routes.chunk_stage().is_some() {
             self.inner.require_open_import().await?;
         }
         // An attempt that has not passed the fence is easier to replace.
@@ -93,10 +111,12 @@ impl Writer {
         if !parts.session.is_usable() {
             return Err(RemoteError::NotSent { why: "an earlier request has ended the session".to_owned() });
         }
-        let grant = self.inner.gate().ask_to_commit(carries_file)?;
+        self.inner.sign(&routes.commit, &mut call).await?;
+        let grant = self.inner.gate().ask_to_commit(write)?;
+        let route = commit_route(&routes, write.chunks);
         self.run(|inner| async move {
             inner.commit_fence(grant).await?;
-            inner.commit(&routes, call).instrument(tracing::info_span!("publish")).await
+            inner.commit(&routes, &route, call).instrument(tracing::info_span!("publish")).await
         })
         .await
     }
@@ -125,6 +145,12 @@ impl Writer {
 }
 
 impl Inner {
+    /// A request that cannot be signed is not sent, and the destination's next job would fail alike.
+    async fn sign(&self, route: &PartnerRoute, call: &mut Call) -> Result<(), RemoteError> {
+        let signed = self.parts.session.transport.sign_ahead(call).await;
+        signed.inspect_err(|error| self.note_trouble(route, &Err(error.clone())))
+    }
+
     /// An API may answer a key that it knows with its first reply, which would prove nothing about other bytes.
     fn idempotency_key(&self) -> String {
         let key = &self.parts.names.key;
@@ -135,14 +161,14 @@ impl Inner {
         }
     }
 
-    fn compose(
+    async fn compose(
         &self,
         route: &PartnerRoute,
-        request: ApiRequest,
+        write: ApiWrite<'_>,
         lost: CancellationToken,
         visibility: UploadVisibility,
     ) -> Result<Call, RemoteError> {
-        let (names, file) = (&self.parts.names, self.parts.file.clone());
+        let (names, file, request) = (&self.parts.names, &self.parts.file, write.request.clone());
         let fields = self.fields().clone();
         let mut known = vec![
             ("key", names.key.clone()),
@@ -152,13 +178,14 @@ impl Inner {
             ("sha256", file.sha256().to_string()),
             ("sha256_base64", data_encoding::BASE64.encode(&file.sha256().0)),
         ];
+        let file = self.content(write, &mut known).await?;
         let not_given = fields.iter().filter(|(name, _)| request.arguments.iter().all(|(given, _)| given != *name));
         known.extend(not_given.map(|(name, value)| (name.as_str(), value.clone())));
         Call::compose(route, &known, request, Some(NewFile { content: Content::Built { file, lost }, visibility }))
     }
 
-    async fn commit(&self, routes: &ApiTerms, mut call: Call) -> Result<ApiReply, RemoteError> {
-        let (route, is_result) = (&routes.commit, routes.results.iter().any(|result| result == COMMIT));
+    async fn commit(&self, routes: &ApiTerms, route: &PartnerRoute, mut call: Call) -> Result<ApiReply, RemoteError> {
+        let is_result = routes.results.iter().any(|result| result == COMMIT);
         if is_result {
             call.most_reply_bytes = MAX_PARSED_BYTES;
         }
@@ -188,6 +215,12 @@ impl Inner {
                     journal.keep_reply(&reply.body).await;
                 }
             }
+            // The partner has stored only a part of the last chunk, which is no error in the settings.
+            Ok(reply)
+                if routes.commits_last_chunk()
+                    && routes.chunk_stage().is_some_and(|(_, chunk)| chunk.delivered.contains(&reply.status)) => {}
+            // The upload has expired.
+            Ok(reply) if reply.status == 404 && routes.commits_last_chunk() && !self.fields().is_empty() => {}
             Ok(reply) if matches!(reply.status, 200..400 | 404 | 405) && !route.delivered.contains(&reply.status) => {
                 let (request, status) = (&route.request, reply.status_in_words());
                 self.trouble.get_or_init(|| {
@@ -251,9 +284,22 @@ impl Inner {
     }
 }
 
+/// Refuses a stage whose arguments would make it the commit or a chunk.
+fn require_own_route(routes: &ApiTerms, stage: &PartnerRoute, call: &Call) -> Result<(), RemoteError> {
+    let is = |route: &PartnerRoute| route.matches(call.method.as_str(), &call.target);
+    let is_chunk = stage.chunk_bytes.is_some();
+    if is(&routes.commit) && !(is_chunk && routes.commits_last_chunk()) {
+        Err(RemoteError::forbidden("with these arguments, the request would be the commit"))
+    } else if !is_chunk && routes.chunk_stage().is_some_and(|(_, route)| is(route)) {
+        Err(RemoteError::forbidden("with these arguments, the request would be a chunk"))
+    } else {
+        Ok(())
+    }
+}
+
 fn answer(route: &PartnerRoute, reply: &ApiReply) -> Answer {
     let (request, status) = (&route.request, reply.status_in_words());
-    match (route.meaning(reply.status, &reply.body), &route.field) {
+    match (reply.meaning(route), &route.field) {
         (Meaning::Delivered, _) => Answer::Acknowledged,
         (Meaning::Refused, _) => {
             Answer::Refused { code: Some(reply.status.into()), text: format!("{status} to {request}") }

@@ -66,6 +66,8 @@ impl Inner {
     pub(super) async fn require_open_import(&self) -> Result<(), RemoteError> {
         let (session, names, fields) = (&self.parts.session, &self.parts.names, self.kept_fields().fields);
         let (wait, mut waits) = (session.transport.asked_wait(), 0);
+        // Such a route has no list of states to correct. A tus server answers 423 while it still stores the previous chunk.
+        let compares_sizes = session.transport.routes().is_some_and(|routes| super::chunks::compares_sizes(routes));
         let why = loop {
             if let Some(wait) = wait {
                 wait.obey(LONGEST_WAIT_IN_ATTEMPT).await.map_err(|why| RemoteError::NotSent { why })?;
@@ -75,13 +77,19 @@ impl Inner {
             match found.unwrap_or_else(|error| Found::Unknown { why: error.to_string() }) {
                 // It is not visible if only the commit's reply has the id.
                 Found::Absent | Found::NotVisible { .. } => return Ok(()),
-                Found::Present(_) => break "the status route calls the import delivered before its commit; ask the partner whether they have acted on it, and set `field` and `absent_values` under [api.status] for an open one".to_owned(),
+                Found::Present(_) => {
+                    let why = "the status route calls the import delivered before its commit; ask the partner whether they have acted on it, and set `field` under [api.status] so that it tells an open one apart".to_owned();
+                    self.trouble.get_or_init(|| ApiTrouble::CompletedEarly(why.clone()));
+                    break why;
+                }
                 Found::Unknown { .. } if is_throttled && waits < MOST_ASKED_WAITS => waits += 1,
-                Found::Unknown { why } if is_throttled || !session.is_usable() => {
+                Found::Unknown { why } if is_throttled || compares_sizes || !session.is_usable() => {
                     self.trouble.get_or_init(|| ApiTrouble::Passing);
                     return Err(RemoteError::NotSent { why });
                 }
-                Found::Unknown { why } => break format!("before the commit, {why}; list the state of an open import in `absent_values`"),
+                Found::Unknown { why } => {
+                    break format!("before the commit, {why}; list the state of an open import in `absent_values`");
+                }
             }
         };
         self.needs_attention(why.clone());

@@ -71,7 +71,7 @@ pub enum Subject {
     Total(u64),
 }
 
-/// One statement in an answer. The host has cut every text out of the file itself, where the reader pointed.
+/// One statement in an answer, in the words that the reader has reported.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     /// The word that names the delivery. Without it, the answer's name or the row's key has to do so.
@@ -96,8 +96,8 @@ pub enum RecordKind {
     Entry(Box<returns::BankEntry>),
     /// The settings skip it, and nothing says that this is harmless. Its result is `Accepted` if its word is only unknown.
     Skipped,
-    /// What stands near this offset may refuse something, but does not say what.
-    Unclear { at: u64 },
+    /// What stands near this place, such as `line 7`, may refuse something, but does not say what.
+    Unclear { at: String },
 }
 
 impl Finding {
@@ -114,7 +114,7 @@ impl Finding {
         }
     }
 
-    pub fn unclear(at: u64, reason: Option<String>) -> Self {
+    pub fn unclear(at: String, reason: Option<String>) -> Self {
         Self { reason, kind: RecordKind::Unclear { at }, ..Self::implied(None, Subject::File, AnswerResult::Received) }
     }
 

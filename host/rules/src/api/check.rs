@@ -1,6 +1,6 @@
 //! Finds what is wrong with an `[api]` table, before any request is made by it.
 
-use super::route::{PartnerRoute, fill, placeholders};
+use super::route::{PartnerRoute, fill, header_of, placeholders};
 use super::{ApiTerms, OF_THE_ATTEMPT};
 
 /// The headers that the host sets, or that would change how a request is framed.
@@ -36,7 +36,7 @@ impl ApiTerms {
         routes.extend(self.stage.iter().map(|(name, route)| (Kind::Stage, vec!["stage", name.as_str()], route)));
         routes.extend(self.look.iter().map(|(name, route)| (Kind::Look, vec!["look", name.as_str()], route)));
         for (kind, path, route) in routes {
-            check_request(kind, route)
+            check_request(kind, route, self.commits_last_chunk())
                 .and_then(|()| self.check_headers(route))
                 .and_then(|()| check_placeholders(kind, route))
                 .and_then(|()| check_statuses(kind, route))
@@ -44,6 +44,22 @@ impl ApiTerms {
                 .and_then(|()| check_field(kind, route))
                 .and_then(|()| self.check_apart_from_commit(kind, route))
                 .map_err(|(key, what)| ([path, vec![key]].concat(), what))?;
+        }
+        self.check_signing().map_err(|what| (vec!["signing", "headers"], what))?;
+        self.check_chunks()
+    }
+
+    fn check_signing(&self) -> Result<(), String> {
+        let Some(signing) = &self.signing else { return Ok(()) };
+        if signing.headers.is_empty() && signing.login_fields.is_empty() {
+            return Err("`headers` is missing: list the headers that the plugin's `sign` sets".to_owned());
+        }
+        for name in signing.headers.iter().filter(|name| !name.eq_ignore_ascii_case("authorization")) {
+            let mut own = RESERVED_HEADERS.into_iter().chain(["user-agent", self.idempotency_header.as_str()]);
+            if own.any(|own| own.eq_ignore_ascii_case(name)) {
+                return Err(format!("the host sets {name}, so `sign` cannot; list only the headers that it adds"));
+            }
+            check_header_name(name)?;
         }
         Ok(())
     }
@@ -65,7 +81,8 @@ impl ApiTerms {
     }
 
     fn check_apart_from_commit(&self, kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
-        if kind == Kind::Stage && self.commit.matches(route.method(), route.target()) {
+        let differs_by_chunk = route.chunk_bytes.is_some() && self.commits_last_chunk();
+        if kind == Kind::Stage && !differs_by_chunk && self.commit.matches(route.method(), route.target()) {
             let what = "this is also a request of [api.commit], which must be sent only once; make them differ";
             return Err(("request", what.to_owned()));
         }
@@ -87,7 +104,7 @@ fn check_header_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn check_request(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
+fn check_request(kind: Kind, route: &PartnerRoute, commits_last_chunk: bool) -> Result<(), KeyFault> {
     let methods: &[&str] = match kind {
         Kind::Commit | Kind::Stage => &["POST", "PUT", "PATCH"],
         Kind::Status | Kind::Look => &["GET", "HEAD"],
@@ -95,7 +112,7 @@ fn check_request(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
     let Ok(sample) = fill(route.target(), |_| Ok::<_, std::convert::Infallible>("x".to_owned()));
     let what = if !methods.contains(&route.method()) {
         format!("this request must begin with {}, a blank and a path", methods.join(" or "))
-    } else if route.address().is_some() && matches!(kind, Kind::Stage | Kind::Look) {
+    } else if route.address().is_some() && kind != Kind::Status && (kind != Kind::Commit || commits_last_chunk) {
         return Ok(());
     } else if !sample.starts_with('/') {
         "the path must begin with `/`; the server's address is `url` in destinations.toml".to_owned()
@@ -134,8 +151,17 @@ fn check_placeholders(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> 
 
 fn check_statuses(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
     let (is_commit, is_status) = (kind == Kind::Commit, kind == Kind::Status);
+    let is_chunk = route.chunk_bytes.is_some();
+    if is_chunk && kind != Kind::Stage {
+        return Err(("chunk_bytes", "`chunk_bytes` belongs to a stage; remove it here".to_owned()));
+    }
     for (key, statuses, belongs, place) in [
-        ("delivered", &route.delivered, is_commit || is_status, "[api.commit] and [api.status]"),
+        (
+            "delivered",
+            &route.delivered,
+            is_commit || is_status || is_chunk,
+            "[api.commit], [api.status] and a stage with `chunk_bytes`",
+        ),
         ("refused", &route.refused, is_commit, "[api.commit]"),
         ("absent", &route.absent, is_status, "[api.status]"),
     ] {
@@ -151,7 +177,8 @@ fn check_statuses(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
         let what = "`absent` is missing: list the statuses for a delivery that the partner does not have, such as 404";
         return Err(("absent", what.to_owned()));
     }
-    if let Some(status) = route.delivered.iter().find(|status| !(200..300).contains(*status)) {
+    let can_prove = |status: u16| (200..300).contains(&status) || (is_chunk && status == 308);
+    if let Some(status) = route.delivered.iter().find(|status| !can_prove(**status)) {
         return Err(("delivered", format!("{status} cannot prove a delivery; list only statuses from 200 to 299")));
     }
     for status in &route.refused {
@@ -198,27 +225,35 @@ fn check_other_keys(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
 
 fn check_field(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
     let has_values = !route.delivered_values.is_empty() || !route.absent_values.is_empty();
+    let in_body = route.field.iter().chain(&route.total).any(|place| header_of(place).is_none());
+    let has_total = route.total.is_some() && kind != Kind::Look;
     let (key, what) = match (&route.field, kind) {
+        (field, _) if has_total && (kind != Kind::Status || field.is_none() || *field == route.total || has_values) => {
+            ("total", "`total` belongs to a result, or to [api.status] with another `field` and no lists of values")
+        }
         (None, _) if !has_values && route.ready_values.is_empty() && route.waiting_values.is_empty() => return Ok(()),
         (None, _) => ("field", "`field` is missing: name the field of the JSON reply that has these values"),
         (Some(_), Kind::Look) if has_values || route.ready_values.is_empty() => {
             ("field", "list the values of this field under `ready_values` and `waiting_values`")
         }
         (Some(_), Kind::Look) => return Ok(()),
-        (Some(_), Kind::Stage) => {
-            ("field", "`field` belongs to [api.commit], [api.status] and [api.look]; remove it here")
+        (Some(_), Kind::Stage) if route.chunk_bytes.is_none() => (
+            "field",
+            "`field` belongs to [api.commit], [api.status], [api.look] and a stage with `chunk_bytes`; remove it here",
+        ),
+        (Some(_), _) if route.method() == "HEAD" && in_body => {
+            ("field", "the reply to HEAD has no fields; use GET, or \"header:NAME\"")
         }
-        (Some(_), _) if route.method() == "HEAD" => ("field", "the reply to HEAD has no fields; use GET"),
-        (Some(_), _) if route.delivered_values.is_empty() => {
+        (Some(_), _) if route.delivered_values.is_empty() && !has_total => {
             ("field", "`delivered_values` is missing: list the values of this field that mean delivered")
         }
-        (Some(_), Kind::Commit) if !route.absent_values.is_empty() => {
+        (Some(_), Kind::Commit | Kind::Stage) if !route.absent_values.is_empty() => {
             ("absent_values", "`absent_values` belongs to [api.status]; remove it here")
         }
         (Some(_), _) if route.absent_values.iter().any(|value| route.delivered_values.contains(value)) => {
             ("absent_values", "a value is also under `delivered_values`; keep one")
         }
-        (Some(_), Kind::Commit | Kind::Status) => return Ok(()),
+        (Some(_), Kind::Commit | Kind::Status | Kind::Stage) => return Ok(()),
     };
     Err((key, what.to_owned()))
 }

@@ -1,12 +1,12 @@
 //! Checks that each value which a route needs is known when that route is asked, and that a result says when it is ready.
 
 use super::route::{PartnerRoute, header_of, is_name};
-use super::{ApiTerms, COMMIT, OF_A_PAGE, OF_THE_ATTEMPT, OF_THE_DELIVERY};
+use super::{ApiTerms, COMMIT, OF_A_CHUNK, OF_A_PAGE, OF_THE_ATTEMPT, OF_THE_DELIVERY};
 
 /// The keys that lead from `[api]` to a fault, and what to do.
-type Fault<'a> = (Vec<&'a str>, String);
+pub(super) type Fault<'a> = (Vec<&'a str>, String);
 
-fn fault<'a>(route: &[&'a str], key: &'a str, what: impl Into<String>) -> Result<(), Fault<'a>> {
+pub(super) fn fault<'a>(route: &[&'a str], key: &'a str, what: impl Into<String>) -> Result<(), Fault<'a>> {
     Err(([route, &[key]].concat(), what.into()))
 }
 
@@ -19,18 +19,29 @@ impl ApiTerms {
             stages.into_iter().map(|(name, route)| (vec!["stage", name.as_str()], route)).collect();
         writes.push((vec![COMMIT], &self.commit));
         let mut known = [&OF_THE_DELIVERY[..], &OF_THE_ATTEMPT[..]].concat();
+        let of_chunk: &[&str] = if self.chunk_stage().is_some() { &OF_A_CHUNK } else { &[] };
+        known.extend(of_chunk);
+        // A plugin's stages have no order, but its chunks follow what creates the upload.
+        writes.sort_by_key(|(path, route)| (*path == [COMMIT], !is_by_settings && route.chunk_bytes.is_some()));
         for (path, route) in &writes {
-            if is_by_settings {
+            // With an argument, a plugin could send a chunk to an upload that this chunk completes.
+            let may_complete = self.commits_last_chunk() && (route.chunk_bytes.is_some() || *path == [COMMIT]);
+            if is_by_settings || may_complete {
                 check_known(path, route, &known)?;
             }
             add_kept(path, route, &mut known)?;
         }
-        if is_by_settings && writes.iter().filter(|(_, route)| route.body.is_none()).count() != 1 {
-            let what = "exactly one request carries the file; leave `body` out there, and set it in each other stage and in the commit, with `body = \"\"` for none";
+        let carriers = writes.iter().filter(|(_, route)| route.body.is_none()).count();
+        if is_by_settings && carriers != 1 + usize::from(self.commits_last_chunk()) {
+            let what = if of_chunk.is_empty() {
+                "exactly one request carries the file; leave `body` out there, and set it in each other stage and in the commit, with `body = \"\"` for none"
+            } else {
+                "set `body` in each request that carries no chunk, with `body = \"\"` for none"
+            };
             return fault(&[COMMIT], "request", what);
         }
         known.extend(self.commit.placeholders());
-        known.retain(|name| !OF_THE_ATTEMPT.contains(name) && !self.is_address(name));
+        known.retain(|name| !OF_THE_ATTEMPT.contains(name) && !of_chunk.contains(name) && !self.is_address(name));
         known.sort_unstable();
         known.dedup();
         self.status.iter().try_for_each(|route| check_known(&["status"], route, &known))?;

@@ -34,7 +34,7 @@ impl ApiTerms {
     }
 
     pub fn presigned(&self) -> impl Iterator<Item = &PartnerRoute> {
-        self.stage.values().chain(self.look.values()).filter(|route| route.address().is_some())
+        self.stage.values().chain([&self.commit]).chain(self.look.values()).filter(|route| route.address().is_some())
     }
 
     /// The routes that are asked for a result, in their order. The last one has this name.

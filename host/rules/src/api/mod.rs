@@ -4,15 +4,20 @@
 //! which no check can test. A status that the table does not list proves nothing.
 
 mod check;
+mod check_chunks;
 mod check_fields;
+mod chunks;
 mod fields;
 mod route;
+mod signing;
 
 use std::collections::BTreeMap;
 
+pub use chunks::{Chunks, OF_A_CHUNK, PRESIGNED_REPLY_HEADERS};
 pub use fields::{KeptFields, ReplyFields, fields_in_words};
 pub use route::{Meaning, PartnerRoute, fill, header_of, node_at, path_steps, placeholders, text_of};
 use serde::{Deserialize, Serialize};
+pub use signing::SigningTerms;
 
 /// The kind of the entry by which a status route says that the partner has a delivery. Evidence stores it.
 pub const DELIVERY: &str = "delivery";
@@ -45,6 +50,8 @@ pub struct ApiTerms {
     /// Requests that change nothing.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub look: BTreeMap<String, PartnerRoute>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub signing: Option<SigningTerms>,
     /// With the built-in plugin: the stages in the order of the manifest, in which the host sends them.
     #[serde(skip_deserializing, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<String>,
@@ -58,6 +65,19 @@ fn usual_idempotency_header() -> String {
 }
 
 impl ApiTerms {
+    /// Tells each route under which name the manifest has it.
+    pub fn name_routes(&mut self) {
+        COMMIT.clone_into(&mut self.commit.name);
+        if let Some(status) = &mut self.status {
+            "status".clone_into(&mut status.name);
+        }
+        for (table, routes) in [("stage", &mut self.stage), ("look", &mut self.look)] {
+            for (name, route) in routes {
+                route.name = format!("{table}.{name}");
+            }
+        }
+    }
+
     /// True if the partner tells deliveries apart by their keys alone, because the commit does not name the file.
     pub fn knows_only_keys(&self) -> bool {
         self.commit.placeholders().all(|placeholder| placeholder != "name")
@@ -68,12 +88,20 @@ impl ApiTerms {
         let looks = self.look.values().map(|route| format!("{} only looks", route.request));
         let mut stages: Vec<_> = self.stage.iter().collect();
         stages.sort_by_key(|(name, _)| self.steps.iter().position(|step| step == *name));
-        let stages = stages.into_iter().map(|(_, route)| format!("{} prepares the delivery", route.request));
+        let stages = stages.into_iter().map(|(_, route)| match route.chunk_bytes {
+            Some(bytes) => format!("{} takes the file in chunks of {bytes} bytes", route.request),
+            None => format!("{} prepares the delivery", route.request),
+        });
         let commit = format!("{} delivers, and is sent once: {}", self.commit.request, self.commit.proofs_in_words());
         let status = self
             .status
             .as_ref()
             .map(|route| format!("{} tells whether they have a delivery: {}", route.request, route.proofs_in_words()));
-        looks.chain(stages).chain([commit]).chain(status).collect()
+        looks
+            .chain(stages)
+            .chain([commit])
+            .chain(status)
+            .chain(self.signing.iter().map(SigningTerms::in_words))
+            .collect()
     }
 }

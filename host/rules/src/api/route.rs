@@ -1,6 +1,7 @@
 //! One route of an API: its request with placeholders, and the meaning of its replies.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -11,11 +12,17 @@ const UNAUTHORIZED: u16 = 401;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PartnerRoute {
+    /// Its table below `[api]`, such as `stage.upload`.
+    #[serde(skip)]
+    pub name: String,
     /// The method, a blank, and the path below the destination's `url`.
     pub request: String,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,
-    /// The statuses which prove that the partner has the delivery.
+    /// For a stage: it takes the file in chunks of this size.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub chunk_bytes: Option<NonZeroU64>,
+    /// The statuses which prove that the partner has the delivery, or the chunk.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub delivered: Vec<u16>,
     /// For the commit: the statuses which prove that the partner has kept nothing.
@@ -24,7 +31,7 @@ pub struct PartnerRoute {
     /// For the status route: the statuses which say that the partner does not have the delivery now.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub absent: Vec<u16>,
-    /// A field of a JSON reply, with dots between nested keys. A status in `delivered` then counts only by its value.
+    /// The place of a field in a JSON reply, or `header:NAME`. A status in `delivered` then counts only by its value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub field: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -55,7 +62,7 @@ pub struct PartnerRoute {
     /// The place of the list that a page has a part of.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub items: Option<String>,
-    /// The place of that list's whole length.
+    /// The place of that list's whole length. For the status route: of the number that `field` must have reached.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub total: Option<String>,
 }
@@ -93,7 +100,7 @@ impl PartnerRoute {
             ("ready_values", !self.ready_values.is_empty()),
             ("next_page", self.next_page.is_some()),
             ("items", self.items.is_some()),
-            ("total", self.total.is_some()),
+            ("total", self.total.is_some() && self.delivered.is_empty()),
         ]
         .into_iter()
         .find_map(|(key, is_set)| is_set.then_some(key))
@@ -130,7 +137,16 @@ impl PartnerRoute {
         method == self.method() && regex::Regex::new(&expression).is_ok_and(|whole| whole.is_match(target))
     }
 
-    pub fn meaning(&self, status: u16, body: &[u8]) -> Meaning {
+    /// This route with the given placeholders filled in `delivered_values`.
+    #[must_use]
+    pub fn expecting(&self, known: &[(&str, String)]) -> Self {
+        let filled = |expected: &String| {
+            known.iter().fold(expected.clone(), |text, (name, value)| text.replace(&format!("{{{name}}}"), value))
+        };
+        Self { delivered_values: self.delivered_values.iter().map(filled).collect(), ..self.clone() }
+    }
+
+    pub fn meaning(&self, status: u16, headers: &[(String, String)], body: &[u8]) -> Meaning {
         if self.refused.contains(&status) || status == UNAUTHORIZED {
             return Meaning::Refused;
         }
@@ -140,7 +156,15 @@ impl PartnerRoute {
         if !self.delivered.contains(&status) {
             return Meaning::Nothing;
         }
-        match self.field.as_deref().map(|field| value_of(field, body)) {
+        if let (Some(field), Some(total)) = (&self.field, &self.total) {
+            let number = |place| value_of(place, headers, body)?.parse::<u64>().ok();
+            return match number(field).zip(number(total)) {
+                Some((stored, total)) if stored < total => Meaning::Absent,
+                Some((stored, total @ 1..)) if stored == total => Meaning::Delivered,
+                _ => Meaning::Nothing,
+            };
+        }
+        match self.field.as_deref().map(|field| value_of(field, headers, body)) {
             None => Meaning::Delivered,
             Some(Some(value)) if self.delivered_values.contains(&value) => Meaning::Delivered,
             Some(Some(value)) if self.absent_values.contains(&value) => Meaning::Absent,
@@ -150,7 +174,9 @@ impl PartnerRoute {
 
     pub(super) fn proofs_in_words(&self) -> String {
         let either = |statuses: &[u16]| statuses.iter().map(u16::to_string).collect::<Vec<_>>().join(" or ");
-        let with = self.field.as_ref().map(|field| format!(" with {field} {}", self.delivered_values.join(" or ")));
+        let expected =
+            self.total.as_ref().map_or_else(|| self.delivered_values.join(" or "), |total| format!("equal to {total}"));
+        let with = self.field.as_ref().map(|field| format!(" with {field} {expected}"));
         let mut words = format!("{}{} means delivered", either(&self.delivered), with.unwrap_or_default());
         for (statuses, meaning) in [(&self.refused, "refused"), (&self.absent, "not there")] {
             if !statuses.is_empty() {
@@ -161,9 +187,14 @@ impl PartnerRoute {
     }
 }
 
-/// A text, number or boolean in a JSON document, as text.
-fn value_of(field: &str, body: &[u8]) -> Option<String> {
-    text_of(node_at(&serde_json::from_slice(body).ok()?, field)?)
+/// A header, or a text, number or boolean in a JSON document, as text.
+fn value_of(place: &str, headers: &[(String, String)], body: &[u8]) -> Option<String> {
+    match header_of(place) {
+        Some(header) => {
+            headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(header)).map(|(_, value)| value.clone())
+        }
+        None => text_of(node_at(&serde_json::from_slice(body).ok()?, place)?),
+    }
 }
 
 /// The header's name, if a field's place is `header:NAME`.
@@ -246,7 +277,7 @@ mod tests {
             (401, "", Meaning::Refused),
             (500, "", Meaning::Nothing),
         ] {
-            assert_eq!(route.meaning(status, body.as_bytes()), meaning, "{status} {body}");
+            assert_eq!(route.meaning(status, &[], body.as_bytes()), meaning, "{status} {body}");
         }
     }
 

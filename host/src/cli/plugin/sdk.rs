@@ -19,9 +19,9 @@ macro_rules! sources {
 
 const SOURCES: &[(&str, &str)] = sources! {
     "bindings.rs", "builder.rs", "declaration.rs", "destination.rs", "failure.rs", "lib.rs", "log.rs", "output.rs", "panics.rs",
-    "rows.rs", "settings.rs", "template.rs", "testing.rs",
+    "rows.rs", "settings.rs", "signing.rs", "template.rs", "testing.rs",
     "answers/answer.rs", "answers/findings.rs", "answers/mod.rs", "answers/reader.rs", "answers/settings.rs",
-    "answers/testing.rs", "answers/word.rs",
+    "answers/cutter.rs", "answers/decoding.rs", "answers/spans.rs", "answers/testing.rs", "answers/word.rs",
     "placeholders/calendar.rs", "placeholders/mod.rs", "placeholders/placeholder.rs", "placeholders/time.rs",
     "table/charset.rs", "table/columns.rs", "table/compress.rs", "table/decimal.rs", "table/file.rs", "table/mod.rs",
     "table/numbers.rs", "table/query.rs", "table/spelling.rs", "table/words.rs",

@@ -16,7 +16,9 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use junit::Junit;
 use serde_json::json;
 use waybill_operations::words::counted;
-use waybill_rehearsal::{Against, Options, Progress, Recording, RehearsalError, record_session, rehearse};
+use waybill_rehearsal::{
+    Against, Options, Progress, Recording, RehearsalError, record_session, rehearse, rehearse_quickly,
+};
 
 use super::cached::Compiled;
 use super::sources::outdated;
@@ -104,6 +106,9 @@ Review the file before you commit it: it contains the content of small files tha
 Exit code 0: passed; 1: it could not be tested, for example because a case file is wrong; 3: no such bundle; 4: it failed, a host \
 would refuse it, or nothing was recorded.";
 
+const REPEATED: &str =
+    "a call ran out of time or stack, so the test is repeated with the plugin optimised as on a host";
+
 /// Deliveries between two lines in a build server's log.
 const TOLD_EVERY: u64 = 20;
 
@@ -160,6 +165,7 @@ impl Test {
         }
         let bar = Arc::new(bar(output));
         let (shown, told) = (Arc::clone(&bar), output);
+        let reports_times = self.whole || self.junit.is_some() || output.is_json();
         let (bundle, junit) = (self.directory, Junit::open(self.junit)?);
         let (whole, blessed) = (self.whole, self.bless);
         let options = Options {
@@ -170,7 +176,11 @@ impl Test {
             progress: Some(Arc::new(move |progress| show(&shown, progress, told))),
         };
         let rehearsed = match self.record.zip(self.against) {
-            None => rehearse(&bundle, &options).await.map(Recording::Done),
+            None if reports_times => rehearse(&bundle, &options).await.map(Recording::Done),
+            None => {
+                let on_repeat = || bar.suspend(|| output.notice(REPEATED));
+                rehearse_quickly(&bundle, &options, on_repeat).await.map(Recording::Done)
+            }
             Some((session, destination)) => {
                 let (destinations, confirmed) = (self.destinations, self.yes);
                 let against = Against { session, destination, destinations, confirmed };

@@ -32,6 +32,8 @@ pub struct FetchedAnswer {
     pub sha256: Option<String>,
     /// Its content can still be downloaded.
     pub is_kept: bool,
+    /// The checksum of the text into which its reader has converted it, while that text is kept.
+    pub text_sha256: Option<String>,
     pub state: AnswerState,
     /// Why it is unreadable.
     pub problem: Option<String>,
@@ -143,6 +145,7 @@ async fn described(pool: &Pool, ids: &[Uuid]) -> Result<Vec<FetchedAnswer>, Stor
                       'answer', id, 'destination', destination_id, 'destination_name', (SELECT name FROM destinations WHERE id = answer.destination_id),
                       'tenant', tenant_id, 'name', name, 'fetched_at', listed_at, 'bytes', bytes, 'sha256', encode(sha256, 'hex'),
                       'is_kept', EXISTS (SELECT FROM uploads WHERE id = answer.upload_id AND removed_at IS NULL),
+                      'text_sha256', (SELECT encode(sha256, 'hex') FROM uploads WHERE id = answer.text_upload_id AND removed_at IS NULL),
                       'state', coalesce(outcome, 'reading'), 'problem', problem, 'reader', reader, 'reader_digest', encode(reader_digest, 'hex'),
                       'added_by', added_by, 'added_because', added_because, 'stands_for', stands_for,
                       'signed_by', signed_by, 'was_encrypted', was_encrypted, 'part_count', parts.count, 'untied_parts', parts.untied,
@@ -159,14 +162,16 @@ async fn described(pool: &Pool, ids: &[Uuid]) -> Result<Vec<FetchedAnswer>, Stor
 }
 
 /// The stored content of an answer. `None` if it could not be fetched.
-pub async fn content(pool: &Pool, answer: Uuid) -> Result<Option<Upload>, StoreError> {
+pub async fn content(pool: &Pool, answer: Uuid, as_text: bool) -> Result<Option<Upload>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::content_of_answer
-           SELECT jsonb_build_object('id', stored.id, 'in_bucket', in_bucket, 'chunks', chunks, 'bytes', answer.bytes,
-                                     'sha256', encode(answer.sha256, 'hex'), 'removed', removed_at IS NOT NULL,
+           SELECT jsonb_build_object('id', stored.id, 'in_bucket', in_bucket, 'chunks', chunks, 'bytes', stored.bytes,
+                                     'sha256', encode(stored.sha256, 'hex'), 'removed', removed_at IS NOT NULL,
                                      'removed_at', removed_at) AS "upload!: Json<Upload>"
-           FROM answers AS answer JOIN uploads AS stored ON stored.id = answer.upload_id WHERE answer.id = $1"#,
-        answer
+           FROM answers AS answer JOIN uploads AS stored ON stored.id = CASE WHEN $2 THEN text_upload_id ELSE upload_id END
+           WHERE answer.id = $1"#,
+        answer,
+        as_text
     );
     Ok(run!(pool, "content_of_answer", query.fetch_optional)?.map(|Json(upload)| upload))
 }

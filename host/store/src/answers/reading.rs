@@ -183,6 +183,18 @@ pub async fn end_report(pool: &Pool, reading: Reading) -> Result<(), StoreError>
     run!(pool, "end_report", query.execute).map(drop)
 }
 
+/// Gives the answer the stored text that its reader has made of it, unless another reading has begun.
+pub async fn keep_text(pool: &Pool, reading: Reading, upload: Uuid) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::keep_answer_text
+         UPDATE answers SET text_upload_id = $3 WHERE id = $1 AND reading = $2 AND read_at IS NULL",
+        reading.answer,
+        reading.token,
+        upload
+    );
+    run!(pool, "keep_answer_text", query.execute).map(drop)
+}
+
 /// How a reading has ended.
 #[derive(Debug, Clone)]
 pub enum ReadingEnd {

@@ -34,6 +34,16 @@ pub struct Claim {
 /// Claims a job and deletes its `wakeup`, in one statement. After a lost reply it also returns `Written` if the job is
 /// Running with this attempt.
 pub async fn claim(pool: &Pool, claim: Claim, wakeup: Option<Uuid>) -> Result<Write<ClaimedJob>, StoreError> {
+    claim_with_builder(pool, claim, wakeup, None).await
+}
+
+/// Like [`claim`], and records what builds the file. A job that sends a kept file keeps what has built that.
+pub async fn claim_with_builder(
+    pool: &Pool,
+    claim: Claim,
+    wakeup: Option<Uuid>,
+    built_by: Option<String>,
+) -> Result<Write<ClaimedJob>, StoreError> {
     let detail = serde_json::to_value(&claim.digests).map_err(|error| StoreError::unreadable(ACT, error))?;
     let Claim { job, version, attempt, worker, lease, digests: _ } = claim;
     let boundary = Boundary {
@@ -64,7 +74,8 @@ pub async fn claim(pool: &Pool, claim: Claim, wakeup: Option<Uuid>) -> Result<Wr
                 worker,
                 lease.as_secs_f64(),
                 detail,
-                wakeup
+                wakeup,
+                built_by
             )
             .fetch_optional(&mut *connection)
             .await?;

@@ -7,6 +7,7 @@ WITH claimed AS (
         attempt_id = $2,
         attempt_count = job.attempt_count + 1,
         claimed_by = $4,
+        built_by = CASE WHEN EXISTS (SELECT FROM kept_files WHERE job_id = $1 AND is_fixed) THEN job.built_by ELSE $8 END,
         lease_expires_at = clock_timestamp() + make_interval(secs => $5),
         known_system = here.system,
         known_timeline = here.timeline
@@ -20,12 +21,13 @@ WITH claimed AS (
                     AND (NOT destination.rules ? 'in_order' OR admit_in_order(job)))
       AND (SELECT admit_claim(destination_id, $2, $5) FROM export_jobs WHERE id = $1 AND status = (SELECT 'Queued'))
     RETURNING job.id, job.tenant_id, job.attempt_id, job.attempt_count, job.version, job.destination_id, job.delivery_key,
-              job.scope, job.created_at, job.occurrence, job.claimed_by, job.replaces_job_id, job.overwrite_agreement_ref),
+              job.scope, job.created_at, job.occurrence, job.claimed_by, job.replaces_job_id, job.overwrite_agreement_ref, job.built_by),
 settled AS (
     DELETE FROM wakeups USING claimed WHERE wakeups.message_id = $7),
 event AS (
     INSERT INTO export_attempt_events (job_id, attempt_id, kind, version, worker_id, detail, recorded_at)
-    SELECT id, attempt_id, 'Claimed', version, claimed_by, $6::jsonb || jsonb_build_object('destination_id', destination_id), clock_timestamp()
+    SELECT id, attempt_id, 'Claimed', version, claimed_by,
+           $6::jsonb || jsonb_strip_nulls(jsonb_build_object('destination_id', destination_id, 'built_by', built_by)), clock_timestamp()
     FROM claimed)
 SELECT claimed.tenant_id AS "tenant_id!",
        claimed.attempt_count AS "attempt_count!",

@@ -53,6 +53,10 @@ pub struct JobSearch {
     pub text: Option<String>,
     /// The ids that begin with the text.
     pub ids: Option<std::ops::RangeInclusive<Uuid>>,
+    /// The revision of the bundle that has built the file.
+    pub revision: Option<String>,
+    /// The digest of a builder of the file, or its beginning. Only 12 digits are stored and compared.
+    pub builder: Option<String>,
 }
 
 impl From<JobFilter> for JobSearch {
@@ -73,6 +77,12 @@ pub async fn list_jobs(
     let destinations = filter.destination.map_or(search.destinations.clone(), |one| vec![one]);
     let most = most.clamp(1, LARGEST_PAGE);
     let statuses: Vec<String> = filter.statuses.iter().map(|status| status.as_str().to_owned()).collect();
+    let built_by = search.revision.as_ref().or(search.builder.as_ref()).map(|_| {
+        let (revision, builder) = (search.revision.as_deref(), search.builder.as_deref());
+        // A derived revision is a digest, of which people type the beginning.
+        let rest = if revision.is_some_and(|revision| revision.parse::<u64>().is_err()) { "%" } else { "" };
+        format!("revision:{}{rest} %builder:{:.12}%", revision.unwrap_or("%"), builder.unwrap_or_default())
+    });
     let mut connection = pool.acquire(ACT).await?;
     let mut jobs = sqlx::query_file_as!(
         JobRow,
@@ -92,7 +102,8 @@ pub async fn list_jobs(
         search.text.as_ref().and_then(|text| text.rsplit('/').next()).map(fold_name),
         search.ids.as_ref().map(|ids| *ids.start()),
         search.ids.as_ref().map(|ids| *ids.end()),
-        crate::piece_content::is_masked_at(tenant)
+        crate::piece_content::is_masked_at(tenant),
+        built_by
     )
     .fetch_all(&mut *connection)
     .await

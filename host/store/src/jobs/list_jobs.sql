@@ -1,11 +1,12 @@
 -- store::list_jobs
--- One branch runs, each by an index of its own: a key, a text, states that are rare, destinations, or the newest jobs.
-WITH matching AS NOT MATERIALIZED (
-    SELECT id, created_at, status, delivery_key, destination_id, expected_file_name FROM export_jobs
+-- One branch runs, each by an index of its own: a key, a text, states that are rare, builders, destinations, or the newest jobs.
+WITH RECURSIVE matching AS NOT MATERIALIZED (
+    SELECT id, created_at, status, delivery_key, destination_id, expected_file_name, built_by FROM export_jobs
     WHERE tenant_id = $1
       AND (cardinality($2::text[]) = 0 OR status = ANY($2))
       AND (cardinality($3::uuid[]) = 0 OR destination_id = ANY($3))
       AND ($5::text IS NULL OR created_by = $5)
+      AND ($16::text IS NULL OR built_by LIKE $16)
       -- A set or a run is one line. Its members or pieces are listed if they are asked for by name, or by a state that needs a person.
       AND ((member_of IS NULL AND piece_of IS NULL) OR coalesce($4::text, $11::text) IS NOT NULL OR (status = ANY($2) AND status IN ('Failed', 'OutcomeUnknown')))
       -- The cursor and `before` as one bound, at which the scan begins.
@@ -49,6 +50,13 @@ named AS (
                      WHERE tenant_id = $1 AND delivery_key = newest.delivery_key))), lower($11)) > 0
        -- The id of a group of payments is often the message id with a number after it.
        OR starts_with(lower($11), lower(reference) || '-')),
+-- The different values of built_by at each destination, with one step in the index for each.
+builds (destination, built_by) AS (
+    SELECT id, ''::text FROM destinations WHERE tenant_id = $1 AND (cardinality($3) = 0 OR id = ANY($3))
+    UNION ALL
+    SELECT destination, following.built_by FROM builds CROSS JOIN LATERAL (
+        SELECT built_by FROM export_jobs WHERE destination_id = builds.destination AND built_by > builds.built_by
+        ORDER BY built_by LIMIT 1) AS following),
 page AS (
     SELECT id FROM matching WHERE delivery_key = $4 AND $11 IS NULL
     UNION ALL
@@ -60,15 +68,25 @@ page AS (
         ORDER BY created_at DESC, id DESC LIMIT $8) AS first
     WHERE coalesce($4, $11) IS NULL AND 'Completed' <> ALL($2)
     UNION ALL
+    (SELECT first.id FROM builds
+     CROSS JOIN LATERAL (
+         -- As a range, so that only the index on built_by has the order.
+         SELECT id, created_at FROM matching
+         WHERE destination_id = builds.destination AND built_by BETWEEN builds.built_by AND builds.built_by
+         ORDER BY built_by, created_at DESC, id DESC LIMIT $8) AS first
+     WHERE $16 IS NOT NULL AND builds.built_by LIKE $16
+       AND coalesce($4, $11) IS NULL AND (cardinality($2) = 0 OR 'Completed' = ANY($2))
+     ORDER BY first.created_at DESC, first.id DESC LIMIT $8)
+    UNION ALL
     SELECT first.id FROM unnest($3) AS wanted (destination)
     CROSS JOIN LATERAL (
         -- As a list, so that only the destination's index has the order.
         SELECT id FROM matching WHERE destination_id = ANY (ARRAY[wanted.destination])
         ORDER BY destination_id, created_at DESC, id DESC LIMIT $8) AS first
-    WHERE coalesce($4, $11) IS NULL AND (cardinality($2) = 0 OR 'Completed' = ANY($2))
+    WHERE coalesce($4, $11, $16) IS NULL AND (cardinality($2) = 0 OR 'Completed' = ANY($2))
     UNION ALL
     (SELECT id FROM matching
-     WHERE coalesce($4, $11) IS NULL AND cardinality($3) = 0 AND (cardinality($2) = 0 OR 'Completed' = ANY($2))
+     WHERE coalesce($4, $11, $16) IS NULL AND cardinality($3) = 0 AND (cardinality($2) = 0 OR 'Completed' = ANY($2))
      ORDER BY created_at DESC, id DESC LIMIT $8))
 SELECT id, tenant_id, status, version, destination_id, scope, not_before, attempt_id, attempt_count,
        lease_expires_at, stop_request_id, expected_file_name, expected_file_bytes, expected_file_sha256,

@@ -3,6 +3,7 @@
 mod acceptance;
 mod added;
 mod backlog;
+pub(super) mod converted;
 mod doubts;
 mod fetching;
 mod judged;

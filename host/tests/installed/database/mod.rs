@@ -5,6 +5,7 @@ mod holds;
 pub mod recoveries;
 mod released;
 mod released_host;
+mod released_plugins;
 mod restores;
 mod retention;
 mod setups;

@@ -25,6 +25,11 @@ pub(super) fn show(acme: &SftpPartner, job: &str) -> Value {
     acme.ok(&format!("waybill job show {job} --json")).json()
 }
 
+/// How many jobs a search finds.
+pub(super) fn found(acme: &SftpPartner, search: &str) -> usize {
+    acme.ok(&format!("waybill job list --search '{search}' --json")).json().as_array().unwrap().len()
+}
+
 pub(super) fn resend(acme: &SftpPartner, arguments: &str) -> String {
     acme.ok(&format!("waybill job resend {arguments} --reason 'they lost it' --json")).json()["job"]
         .as_str()
@@ -121,6 +126,8 @@ async fn a_replacement_sends_the_kept_file_unless_it_is_built_anew_and_then_says
     let acme = with_table(&[KEEPS], "keep_files = '1h'").await?;
     let _host = acme.host().await?;
     let (kept, anew) = (acme.unsent("kept").await?, acme.delivered("anew").await?);
+    acme.ok("sed -i '1i revision = 12' partners/acme/partner.toml");
+    acme.until("psql $DB -Atc 'SELECT revision FROM destinations'", "12").await?;
     add_row(&acme);
     acme.explain(&kept).says(0, &["It sends the kept file"]);
     let same = acme.replace(&kept, "");
@@ -135,6 +142,14 @@ async fn a_replacement_sends_the_kept_file_unless_it_is_built_anew_and_then_says
     acme.until("waybill job explain anew", "it has 2 rows, and that had 1").await?;
     acme.until("waybill job show anew --json", "\"status\": \"Completed\"").await?;
     assert_eq!(show(&acme, "anew")["differs_from_earlier"], true);
+
+    let inspected = acme.ok("waybill plugin inspect partners/acme --json").json();
+    let builder = format!("builder:{}", inspected["bundle"]["components"][0]["sha256"].as_str().unwrap());
+    let history = acme.ok(&format!("waybill job explain {same} --full")).says(0, &[&format!("{builder:.20}")]).said;
+    let first = history.split_whitespace().find(|word| word.starts_with("revision:")).unwrap();
+    let failed = format!("{first} state:failed");
+    let searches = [first, "revision:12", "revision:1", builder.as_str(), "builder:000000", failed.as_str()];
+    assert_eq!(searches.map(|search| found(&acme, search)), [3, 1, 0, 4, 0, 2]);
     Ok(())
 }
 

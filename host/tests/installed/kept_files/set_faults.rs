@@ -5,7 +5,7 @@ use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 
-use super::resends::{ONE_ROW, add_row, resend, show, with_table};
+use super::resends::{ONE_ROW, add_row, found, resend, show, with_table};
 use super::statements::zone_at_noon;
 
 const FILES: [&str; 4] = ["customers", "orders", "items", "manifest"];
@@ -42,6 +42,7 @@ fn at_upload_of(acme: &SftpPartner, name: &'static str, fault: Fault) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn set_01_one_command_completes_a_set_whose_worker_was_killed_while_the_source_changed() -> anyhow::Result<()> {
     let acme = with_members("serial = { first = 1 }\nkeep_files = '1h'").await?;
+    acme.ok("sed -i '1i revision = 1' partners/acme/partner.toml");
     acme.short_leases();
     let mut host = acme.host().await?;
     let upload = Gate::default();
@@ -77,6 +78,7 @@ async fn set_01_one_command_completes_a_set_whose_worker_was_killed_while_the_so
     acme.server.collect("/a-orders.csv");
     acme.becomes(&resend(&acme, "a --file a-orders.csv"), "Completed").await?;
     assert_eq!(publishes(&acme, "a"), [2, 3, 2, 2]);
+    assert_eq!(["revision:1", "revision:1 key:a/3"].map(|search| found(&acme, search)), [4, 2]);
     assert_eq!(acme.server.read("/a-orders.csv").unwrap(), ONE_ROW);
     Ok(())
 }

@@ -1,5 +1,6 @@
-//! An API behind a gateway, whose login is more than the standard's, and the test of a bundle's requests.
+//! An API behind a gateway, whose login is more than the standard's, a login with a refresh token, and the test of a bundle's requests.
 
+use serde_json::json;
 use waybill_simulated::http::{HttpServer, Reply, Request};
 use waybill_tests::SftpPartner;
 
@@ -46,6 +47,61 @@ async fn a_login_has_further_fields_and_two_secret_headers_that_no_record_shows(
         acme.edit("partners/shop/destinations.toml", old, new);
         acme.run("waybill partner check shop").says(4, &[why]);
     }
+    Ok(())
+}
+
+/// The refresh token says how it is treated. A refusal quotes it.
+fn refreshing(request: &Request) -> Reply {
+    if request.target != "/token" {
+        return Reply::new(if request.header("Authorization") == Some("Bearer canary-issued") { 201 } else { 401 }, "");
+    }
+    let issued = |next| Reply::new(200, json!({"access_token": "canary-issued", "refresh_token": next}).to_string());
+    let form = String::from_utf8_lossy(&request.body);
+    match form.strip_prefix("grant_type=refresh_token&client_id=us&refresh_token=") {
+        Some("canary%2Flasting") if request.header("Authorization").is_none() => issued("canary/lasting"),
+        Some("canary%2Frotating") => issued("canary/next"),
+        _ => Reply::new(400, json!({"error": "invalid_grant", "error_description": form}).to_string()),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_refresh_token_comes_from_a_file_and_its_rotation_is_reported() -> anyhow::Result<()> {
+    const ROTATES: &str = "rotates refresh tokens";
+    let acme = SftpPartner::new(&[]).await?;
+    let renewed = acme.path("access.token");
+    let api = HttpServer::start(None, move |request| {
+        // Another program renews this token after the session was opened.
+        if request.method == "OPTIONS" && renewed.exists() {
+            std::fs::write(&renewed, "canary-issued").unwrap();
+        }
+        std::future::ready(Some(refreshing(&request)))
+    })
+    .await?;
+    let url = format!("http://127.0.0.1:{}", api.port());
+    let set_token = |token: &str| acme.ok(&format!("umask 077; echo canary/{token} >refresh.token"));
+    set_token("revoked");
+    let login = format!("--oauth-url {url}/token --oauth-client us --oauth-field-file refresh_token=refresh.token");
+    acme.add("shop", &format!("--to {url}/imports --delivered 201 {login}"), &[]);
+    let check = || acme.run("waybill partner check shop");
+    check().says(4, &["(invalid_grant)", "refresh.token may have expired"]).omits(&["canary"]);
+    set_token("rotating");
+    check().says(4, &[ROTATES, "keep `token_file` current"]).omits(&["canary"]);
+
+    let host = acme.serve(&["shop"]).await?;
+    let job = acme.create_at("shop", "day");
+    acme.until("waybill status", ROTATES).await?.omits(&["canary"]);
+    set_token("lasting");
+    acme.ok("waybill partner resume shop");
+    acme.becomes(&job, "Completed").await?;
+    acme.ok("umask 077; echo canary-expired >access.token");
+    acme.add("renewed", &format!("--to {url}/imports --delivered 201 --token-file access.token"), &[]);
+    host.logs("the bundle is served bundle=\"renewed\"").await?;
+    acme.becomes(&acme.create_at("renewed", "night"), "Completed").await?;
+    assert!(!host.log().contains("canary"), "{}", host.log());
+    host.stop();
+
+    acme.edit("partners/shop/destinations.toml", "{ file =", "{ env = 'canary', file =");
+    check().says(4, &["each value of `oauth_fields` must be"]).omits(&["canary"]);
     Ok(())
 }
 

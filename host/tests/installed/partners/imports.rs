@@ -121,7 +121,7 @@ async fn only_a_jobs_own_id_settles_it_and_stops_its_replacement_also_after_a_re
         ("early", "GET /imports/imp1", json!({ "state": "queued" }), "delivered before its commit"),
     ] {
         api.replies_once(request, &reply);
-        acme.becomes(&send(&acme, key), "Failed/NotDelivered").await?;
+        acme.becomes(&send(&acme, key), if key == "early" { "OutcomeUnknown" } else { "Failed/NotDelivered" }).await?;
         acme.run("waybill partner show crm").says(0, &[words]);
         acme.ok("waybill partner resume crm");
     }

@@ -2,6 +2,7 @@
 
 mod api_logins;
 mod buckets;
+mod chunks;
 mod ftps;
 mod harm;
 mod https;
@@ -16,4 +17,5 @@ mod partner_add;
 mod resuming;
 mod retirement;
 mod server_table;
+mod signed_requests;
 mod stores;

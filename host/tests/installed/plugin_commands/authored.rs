@@ -107,14 +107,21 @@ fn reads_columns_by_name(bundle: &BundleDirectory) -> anyhow::Result<()> {
     bundle.write(ROWS, &rows)
 }
 
-/// Runs the last commands of the bundle's README four times.
+/// Runs the last commands of the bundle's README, which must never drop a destination.
 fn can_be_handed_over_again(bundle: &BundleDirectory) -> anyhow::Result<()> {
     let (readme, partners) = (String::from_utf8(bundle.read("README.md")?)?, tempfile::tempdir()?);
-    let commands =
-        readme.rsplit("```sh").next().unwrap_or_default().replace("```", "").replace(" destinations.toml", "");
-    let script = commands.replace("PARTNERS", &partners.path().to_string_lossy()).repeat(4);
-    assert!(std::process::Command::new("sh").args(["-ec", &script]).current_dir(bundle.path()).status()?.success());
-    assert!(partners.path().join("acme/partner.toml").is_file());
+    let commands = readme.rsplit("```sh").next().unwrap_or_default().replace("```", "");
+    let script = commands.replace("PARTNERS", &partners.path().to_string_lossy());
+    let hand_over = || std::process::Command::new("sh").args(["-c", &script]).current_dir(bundle.path()).output();
+    std::fs::create_dir(bundle.path().join("destinations"))?;
+    bundle.write("destinations/birch.toml", "")?;
+    for _ in 0..4 {
+        assert!(hand_over()?.status.success());
+    }
+    std::fs::remove_dir_all(bundle.path().join("destinations"))?;
+    assert!(String::from_utf8(hand_over()?.stdout)?.contains("birch.toml would be lost"));
+    let is_there = |name| partners.path().join("acme").join(name).exists();
+    assert_eq!(["builder.wasm", "destinations/birch.toml", "target"].map(is_there), [true, true, false]);
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use waybill_tests::BundleDirectory;
-use waybill_tests::bundle_directory::{fault, part, wrong};
+use waybill_tests::bundle_directory::{fault, list, part, wrong};
 
 const MANIFEST: &str = "[names]\nfinal = 'contacts-{key}.csv'\n";
 const CASE: &str =
@@ -154,5 +154,72 @@ fn a_wrong_count_and_a_write_that_grows_too_large_are_found() -> anyhow::Result<
         assert!(said.contains(told) && said.is_empty() == told.is_empty(), "{setting}: {said}");
         assert!(!report.to_string().contains("warning"), "{report}");
     }
+    Ok(())
+}
+
+/// Gives the case rows with a key, which are not in the order of their names.
+fn with_payees(bundle: &BundleDirectory) -> anyhow::Result<()> {
+    let columns = r#"[{"name":"id","of":"text"},{"name":"name","of":"text"}]"#;
+    bundle.write("tests/rows/two.jsonl", &format!("{columns}\n[\"P-1\",\"Zeta\"]\n[\"P-2\",\"Alpha\"]\n"))?;
+    bundle.write("destinations.example.toml", "[[destination]]\nqueries.two.row_key = ['id']\n")
+}
+
+/// The warnings about a bundle that passes.
+fn warnings(bundle: &BundleDirectory, arguments: &[&str]) -> anyhow::Result<String> {
+    let (code, report, said) = plain(bundle, arguments)?;
+    assert_eq!(code, Some(0), "{said}\n{report}");
+    let checks = list(&report, "cases").iter().flat_map(|case| list(case, "checks"));
+    Ok(checks
+        .filter(|check| part(check, "name") == "warning")
+        .filter_map(|check| part(check, "says").as_str())
+        .collect())
+}
+
+#[test]
+fn rows_that_are_lost_repeated_or_mislabeled_get_a_warning() -> anyhow::Result<()> {
+    let set = "[[member]]\nname = 'contacts-{key}.csv'\nquery = 'two'\n";
+    for (manifest, behaviour, told) in [
+        ("", "'collect-in-a-map'\nby = '1'", "rows with equal values may be lost"),
+        ("", "'collect-in-a-map'\nby = '0'", ""),
+        ("[builder]\nmerges_rows = true\n", "'collect-in-a-map'\nby = '1'", ""),
+        ("", "'keep-the-buffer'", "rows may be written more than once"),
+        (set, "'keep-the-buffer'", "contacts-K-1.csv has"),
+        ("", "'need-a-row'", "a job without rows would fail"),
+        ("", "'label-sorted'", r#"has row 2 (id "P-2") before row 1 (id "P-1"), but their labels "T0001" and "T0000""#),
+        (set, "'label-sorted'\nfirst = '1'", "\"T0002\" is given to a row that the builder did not get"),
+    ] {
+        let bundle = misbehaving(manifest, "", &format!("behaviour = {behaviour}"))?;
+        with_payees(&bundle)?;
+        let said = warnings(&bundle, &["--bless"])?;
+        assert!(said.contains(told) && said.is_empty() == told.is_empty(), "{behaviour}: {said}");
+    }
+    Ok(())
+}
+
+#[test]
+fn the_labels_of_a_template_have_a_golden_file_whose_absence_only_warns() -> anyhow::Result<()> {
+    let bundle = BundleDirectory::made(&format!("builder.builtin = 'template'\n{MANIFEST}"), CASE, "sftp-destination")?;
+    std::fs::remove_file(bundle.path().join("builder.wasm"))?;
+    with_payees(&bundle)?;
+    let label_with = |line: &str| {
+        let template =
+            "{% for row in rows | sort(attribute='name') %}{{ row.name }}{{ label(row, line=LINE) }};{% endfor %}";
+        let settings = format!("[settings]\nformat = 'text'\ntemplate = {:?}\n", template.replace("LINE", line));
+        bundle.write("tests/one.toml", &CASE.replace("[settings]\n", &settings))
+    };
+    label_with("loop.index")?;
+    let output = bundle.test(&["--fault", "plain", "--junit", "junit.xml"])?;
+    let said = String::from_utf8(output.stdout)?;
+    assert!(output.status.success() && said.ends_with("with 1 warning\n"), "{said}");
+    let junit = std::fs::read_to_string(bundle.path().with_file_name("junit.xml"))?;
+    assert!(junit.contains("<system-err>the labels of the rows are not checked"), "{junit}");
+
+    assert_eq!(warnings(&bundle, &["--bless"])?, "");
+    let golden = String::from_utf8(bundle.read("tests/golden/one.labels")?)?;
+    assert_eq!(golden, "# two\nrow 1 (id \"P-1\"): line 2\nrow 2 (id \"P-2\"): line 1\n");
+    label_with("3 - loop.index")?;
+    let (code, report, said) = plain(&bundle, &[])?;
+    assert!(code == Some(4) && said.contains("differs from one.labels"), "{said}");
+    assert!(report.to_string().contains("labels seem to be on the wrong rows"), "{report}");
     Ok(())
 }

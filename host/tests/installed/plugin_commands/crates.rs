@@ -89,6 +89,9 @@ fn plg_07_ordinary_crates_work_and_one_that_cannot_is_named() -> anyhow::Result<
     let built = bundle.author("build", &[])?;
     assert!(built.status.success() && !said(&built).contains("could not be installed"), "{}", said(&built));
 
+    let component = String::from_utf8_lossy(&bundle.read("builder.wasm")?).into_owned();
+    assert!(component.contains("/cargo/registry/") && !component.contains("/.cargo/"), "it names the home folder");
+
     let ((first, log), (second, _)) = (facts(&bundle)?, facts(&bundle)?);
     assert_eq!(first[..2], ["Ok(1772439300s) 0ns", "Ok(\"\")"]);
     assert_eq!(first[2], second[2], "a hash map has the same order in every call");

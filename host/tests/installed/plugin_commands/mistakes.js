@@ -28,6 +28,21 @@ const PROBES = {
       output.write(bytes('after the trailer'));
     })();
   },
+  never: () => new Promise(() => {}),
+  endless() {
+    for (;;);
+  },
+  // As core-js does, this tests `then` with its own class, and replaces `Promise` with one that needs `queueMicrotask`.
+  async polyfill(output) {
+    function Other(start) {
+      start(Boolean, Boolean);
+    }
+    Object.assign(Promise.resolve(), { constructor: { [Symbol.species]: Other } }).then();
+    const Native = Promise;
+    globalThis.Promise = Other;
+    await new Native(queueMicrotask);
+    output.write(bytes('went on'));
+  },
   async handled(output) {
     const early = new Careful().fail({ why: 'ä' }, 1);
     await Promise.allSettled([new Careful().fail({})]);

@@ -46,6 +46,11 @@ fn no_mistake_in_javascript_gives_a_wrong_file() -> anyhow::Result<()> {
     probe(&bundle, "unhandled")?.says(4, &["TypeError", "builder.js:24"]);
     probe(&bundle, "late")?.says(4, &["after build had returned"]);
     assert_eq!(file_of(&bundle, "handled")?, "ä1");
+    assert_eq!(file_of(&bundle, "polyfill")?, "went on");
+    probe(&bundle, "never")?.says(4, &["waits for a promise that nothing can settle"]).omits(&["is repeated"]);
+    // Only code that is as fast as a host's may fail for its time.
+    bundle.write("tests/contacts.toml", "key = 'endless'\ncompute_seconds = 1")?;
+    run(&bundle, "test", &[])?.says(4, &["the test is repeated", "still computing after 1 s"]);
     Ok(())
 }
 
@@ -56,4 +61,29 @@ fn no_mistake_in_python_gives_a_wrong_file() -> anyhow::Result<()> {
     let requirements = ("builder/requirements.txt", "-r ../../shared/requirements.txt");
     let files = [("builder/builder.py", include_str!("mistakes.py")), requirements, (shared, "tzdata==2025.2")];
     checked("python", &files, shared).map(drop)
+}
+
+/// Adds each text to a new destination plugin, and expects its build to be refused with that message.
+fn refuses(language: &str, file: &str, cases: &[(&str, &str)]) -> anyhow::Result<()> {
+    let bundle = BundleDirectory::empty()?;
+    run(&bundle, "new", &["--language", language, "--part", "destination"])?.says(0, &[]);
+    let source = String::from_utf8(bundle.read(file)?)?;
+    for (added, message) in cases {
+        bundle.write(file, &format!("{source}{added}\n"))?;
+        run(&bundle, "build", &[])?.says(4, &[message]);
+    }
+    Ok(())
+}
+
+#[test]
+fn no_default_hides_a_misspelt_function_in_javascript() -> anyhow::Result<()> {
+    let cases = [("export function obsrve() {}", "exports `obsrve`"), ("function sign() {}", "does not export `sign`")];
+    refuses("javascript", "destination/destination.js", &cases)
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn no_default_hides_a_misspelt_function_in_python() -> anyhow::Result<()> {
+    let cases = [("    def obsrve(self): pass", "`WitWorld.obsrve`"), ("def sign(self): pass", "outside the class")];
+    refuses("python", "destination/destination.py", &cases)
 }

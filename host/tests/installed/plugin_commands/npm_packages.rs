@@ -29,6 +29,7 @@ pub(super) fn add_probe(bundle: &BundleDirectory) -> anyhow::Result<()> {
     bundle.write("builder/probe.ts", include_str!("npm_packages.ts"))?;
     let (source, start) = (String::from_utf8(bundle.read("builder/builder.ts")?)?, "): Built {");
     let source = source.replace(start, &format!("{start} if (probe(job.deliveryKey, output)) return {{ rows: 0n }};"));
+    let source = source.replace("function build(", "async function build(").replace(start, "): Promise<Built> {");
     bundle.write("builder/builder.ts", &format!("import {{ probe }} from './probe.ts';\n{source}"))
 }
 
@@ -50,7 +51,7 @@ pub(super) fn check_probe(bundle: &BundleDirectory) -> anyhow::Result<()> {
     let differing = first.lines().zip(second.lines()).filter(|(one, other)| one != other);
     assert_eq!(differing.count(), 3, "{first}\n{second}");
     assert!(!said(&bundle.author("inspect", &[])?).contains("without randomness"));
-    is_refused(&test("locale")?, &["toLocaleString would ignore its locale", "probe@probe.ts:8 build@builder.ts:"]);
+    is_refused(&test("locale")?, &["toLocaleString would ignore its locale", "probe@probe.ts:8 build", "@builder.ts:"]);
     Ok(())
 }
 
@@ -59,8 +60,9 @@ fn wrong_types_and_packages_that_cannot_work_are_named() -> anyhow::Result<()> {
     let bundle = BundleDirectory::empty()?;
     bundle.author("new", &["--language", "typescript"])?;
     let source = String::from_utf8(bundle.read("builder/builder.ts")?)?;
-    bundle.write("builder/builder.ts", &source.replace("next(500)", "next('all')").replace("check(", "chek("))?;
-    is_refused(&bundle.author("build", &[])?, &["builder.ts(", "'string' is not assignable", "'check' is missing"]);
+    let source = source.replace("next(500)", "next('all')") + "export async function check(_job: number) {}";
+    bundle.write("builder/builder.ts", &source)?;
+    is_refused(&bundle.author("build", &[])?, &["builder.ts(", "'string' is not assignable", "property 'check'"]);
 
     for (package, file, text) in [
         ("outer", "index.js", "export * from 'inner';"),

@@ -76,6 +76,7 @@ PROBES = {
     "many": many,
     "native": lambda: __import__("markupsafe._speedups"),
     "ssl": lambda: __import__("ssl").create_default_context(),
+    "https": lambda: __import__("urllib.request").request.urlopen("https://localhost"),
     "ctypes": lambda: __import__("ctypes"),
 }
 

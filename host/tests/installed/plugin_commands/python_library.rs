@@ -41,6 +41,7 @@ pub fn check(bundle: &BundleDirectory, warned: &str) -> anyhow::Result<()> {
         ("many", 4, "/tmp is full: it holds 1024 files and directories"),
         ("native", 4, "The package markupsafe needs its native code"),
         ("ssl", 4, "ssl.create_default_context needs a native library"),
+        ("https", 4, "HTTPS cannot be used in a plugin"),
         ("ctypes", 4, "No module named '_ctypes'. This part of the standard library cannot exist in a plugin"),
     ] {
         bundle.write("tests/contacts.toml", &format!("key = '{key}'\ngolden = 'golden/probe'"))?;

@@ -54,12 +54,16 @@ fn with_a_built_in_reader() -> anyhow::Result<BundleDirectory> {
     Ok(bundle)
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_new_reader_builds_and_passes_and_a_careless_one_fails() -> anyhow::Result<()> {
     let bundle = BundleDirectory::empty()?;
     says(&bundle.author("new", &["--language", "rust", "--part", "answers"])?, 0, &["Created"]);
-    // These lines let one build stand for a reader that crashes, and for one that guesses when a file is cut off.
+    // These lines let one build stand for several readers, by the name of the sample.
     let careless = r#"
+        use waybill_guest::answers::Finding;
+        if answer.name().starts_with("out/") {
+            findings.keep_text(&std::io::read_to_string(answer.reopen())?.to_uppercase())?;
+        }
         assert!(answer.name() != "outbox/crash.txt" || answer.size() > 0, "no first line");
         if answer.name() == "outbox/guess.txt" && let Some(line) = answer.next_line()? {
             findings.report(Finding::row([&line], &line.slice(0..2)))?;
@@ -69,6 +73,21 @@ async fn a_new_reader_builds_and_passes_and_a_careless_one_fails() -> anyhow::Re
             while answer.next_line()?.is_some() {}
             return Ok(FileKind::Answer);
         }
+        if answer.name() == "outbox/sum.txt" {
+            std::hint::black_box(std::hint::black_box(4_000_000_000_usize) + 1_000_000_000);
+        }
+        if answer.name().starts_with("outbox/headed") {
+            let header = answer.next_line()?.filter(|line| line.bytes().len() == 6).ok_or("no header")?;
+            while let Some(line) = answer.next_line()? {
+                let [row, result, _] = &line.split(b'|')[..] else { return Err("a line is cut off".into()) };
+                findings.report(Finding::row([row], result).of(&header))?;
+                if answer.name().ends_with("short.txt") && answer.position() > 65_536 {
+                    break;
+                }
+            }
+            findings.name_delivery(&header, waybill_guest::answers::Escaping::Plain)?;
+            return Ok(FileKind::Answer);
+        }
         while let Some(line)"#;
     let source = String::from_utf8(bundle.read("answers/src/lib.rs")?)?;
     bundle.write("answers/src/lib.rs", &source.replacen("while let Some(line)", careless, 1))?;
@@ -76,7 +95,18 @@ async fn a_new_reader_builds_and_passes_and_a_careless_one_fails() -> anyhow::Re
     let tie = "\"K-1001\" is the key of inbox/contacts-20260302-K-1001.csv in the case contacts";
     says(&bundle.test(&["--fault", "plain"])?, 0, &[tie, "findings, cut off", "passed, 2 cases"]);
     Box::pin(delivers(&bundle)).await?;
+    Box::pin(crate::answers::converted::is_kept_like_the_answer(&bundle)).await?;
     says(&bundle.author("inspect", &[])?, 0, &["answers answers.wasm", "findings@0.6.0", "fetches outbox/*.txt"]);
+
+    for (sample, code, told) in [
+        ("answers/headed.txt", 0, "long answer"),
+        ("answers/headed-short.txt", 0, "warning: check that the reader reads its input to the end"),
+        ("answers/sum.txt", 4, "attempt to add with overflow (a number does not fit its type"),
+    ] {
+        bundle.write(&format!("tests/{sample}"), "K-1001\n1|NO|closed\n2|NO|closed\n")?;
+        says(&bundle.test(&["--only", sample, "--bless"])?, code, &[told]);
+        std::fs::remove_file(bundle.path().join("tests").join(sample))?;
+    }
 
     bundle.write("tests/answers/crash.txt", "K-9|1|MAYBE|\nEND\n")?;
     bundle.write("tests/answers/guess.txt", "OK-1234567890123\n")?;
@@ -95,7 +125,7 @@ async fn a_new_reader_builds_and_passes_and_a_careless_one_fails() -> anyhow::Re
     let half_read = String::from_utf8(bundle.read("tests/answers/two.txt.findings")?)?;
     assert!(half_read.contains("the record at byte 14 needs a person"), "{half_read}");
     let unknown = String::from_utf8(bundle.read("tests/answers/crash.txt.findings")?)?;
-    assert!(unknown.starts_with("unreadable: the result \"MAYBE\" at byte 6 has no known meaning"), "{unknown}");
+    assert!(unknown.starts_with("unreadable: the result \"MAYBE\" at finding 1 has no known meaning"), "{unknown}");
     Ok(())
 }
 

@@ -130,6 +130,8 @@ pub const FTPS: &str =
 pub const HTTPS: &str = "--token-file api.secret --status-route '/imports/{key}'";
 /// The lane then adds the stages, and asks by the upload's id.
 pub const HTTPS_BY_ID: &str = "--token-file api.secret --status-route '/uploads/{key}'";
+/// The lane then replaces the routes with those of tus.
+pub const HTTPS_IN_CHUNKS: &str = "--token-file api.secret";
 pub const COLLECTS: &str = "--publishes-whole yes --one-name-space yes --may-remove-temporaries yes --collects yes";
 
 /// Makes an installation ready for partners of the kind that the checker can read.

@@ -98,7 +98,7 @@ impl Lane {
         acme.short_leases();
         history::prepare(&acme);
         let ftps = if contract == history::FTPS { Some(FtpsServer::before(&acme.server).await?) } else { None };
-        let https = if [history::HTTPS, history::HTTPS_BY_ID].contains(&contract) {
+        let https = if [history::HTTPS, history::HTTPS_BY_ID, history::HTTPS_IN_CHUNKS].contains(&contract) {
             Some(HttpsApi::start(&acme).await?)
         } else {
             None
@@ -111,6 +111,9 @@ impl Lane {
         history::add_partner(&acme, "acme", &format!("{login} {contract}"));
         if ftps.is_some() {
             acme.edit("partners/acme/partner.toml", "[contract]", "[contract]\nrename_one_step = true");
+        }
+        if contract == history::HTTPS_IN_CHUNKS {
+            HttpsApi::set_routes(&acme, "acme", https_api::TUS_ROUTES)?;
         }
         if https.is_some() {
             acme.edit("partners/acme/partner.toml", "[api.commit]", "[api.commit]\nheaders.X-Attempt = '{attempt}'");

@@ -8,7 +8,7 @@ use waybill_tests::sftp_server::Action;
 use waybill_tests::{is_current, repository};
 
 use super::checker::check;
-use super::history::{COLLECTS, FTPS, HTTPS, HTTPS_BY_ID, KEEPS};
+use super::history::{COLLECTS, FTPS, HTTPS, HTTPS_BY_ID, HTTPS_IN_CHUNKS, KEEPS};
 use super::lane::{Blow, Call, Doubt, Lane, Outcome, Point};
 
 const PAGE: &str = "docs/reference/crash-matrix.md";
@@ -44,6 +44,12 @@ fn del_11_every_cell_at_an_api() -> anyhow::Result<()> {
 #[ignore = "make crash-matrix"]
 fn del_11_every_cell_at_an_api_with_its_own_ids() -> anyhow::Result<()> {
     every_cell("has an API that assigns the ids", HTTPS_BY_ID)
+}
+
+#[test]
+#[ignore = "make crash-matrix"]
+fn del_11_every_cell_of_an_upload_in_chunks() -> anyhow::Result<()> {
+    every_cell("has an API that takes chunks", HTTPS_IN_CHUNKS)
 }
 
 #[test]
@@ -87,7 +93,7 @@ fn every_cell(partner: &str, contract: &str) -> anyhow::Result<()> {
     println!("{table}");
     // Where files are collected, and at an API, absence proves nothing. The lane checks the cause of each unknown outcome.
     assert!(
-        [COLLECTS, HTTPS, HTTPS_BY_ID].contains(&contract) || 50 * unknown(&outcomes) < outcomes.len(),
+        [COLLECTS, HTTPS, HTTPS_BY_ID, HTTPS_IN_CHUNKS].contains(&contract) || 50 * unknown(&outcomes) < outcomes.len(),
         "2 % or more stay unknown"
     );
 

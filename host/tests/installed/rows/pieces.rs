@@ -59,6 +59,7 @@ async fn the_pieces_of_a_run_share_their_login() -> anyhow::Result<()> {
 async fn each_order_gets_its_file_and_the_run_is_one_line_that_is_green_only_when_all_have_arrived()
 -> anyhow::Result<()> {
     let acme = warehouse().await?;
+    acme.ok("sed -i '1i revision = 1' partners/acme/partner.toml");
     acme.no_looks();
     let _host = acme.host().await?;
     acme.server.once(When::Before, Action::Link, Fault::CutThen(Gate::default()));
@@ -80,7 +81,7 @@ async fn each_order_gets_its_file_and_the_run_is_one_line_that_is_green_only_whe
             .said
             .contains("mon (3 of 3 delivered)")
     );
-    acme.ok("waybill job list --search order-2.csv").says(0, &["mon-p2"]).omits(&["mon-p1"]);
+    acme.ok("waybill job list --search 'order-2.csv revision:1'").says(0, &["mon-p2"]).omits(&["mon-p1"]);
     acme.explain("mon-p2").says(0, &["add up to 30"]);
 
     // A late line must not look like the whole order, although the partner has taken the first file.

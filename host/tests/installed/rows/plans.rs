@@ -4,8 +4,9 @@ use serde_json::json;
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{ApiHost, SftpPartner};
 
-use super::{DESTINATIONS, MANIFEST, ids, payments, sql};
+use super::{DESTINATIONS, MANIFEST, dump_while_stopped, ids, payments, sql};
 use crate::answers::{BY_FILE, answer, read_answers};
+use crate::database::recoveries::{recover, restore};
 
 const READER: &str = "builtin = 'csv'\nname = 'out/*'\nunnamed_rows = 'accepted'";
 
@@ -171,5 +172,42 @@ async fn the_advice_on_a_file_whose_rows_were_sent_again_puts_the_refusals_in_it
     acme.ok("waybill job retry a --reason fixed");
     acme.delivered("c").await?;
     assert_eq!(ids(&acme, "c-1"), [6]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_set_that_was_built_again_does_not_wait_for_its_own_files() -> anyhow::Result<()> {
+    let acme = payments_in_sets().await?;
+    sql(&acme, "ALTER TABLE source.payments ADD payee text DEFAULT 'Łucja'");
+    acme.edit(DESTINATIONS, "id, amount", "id, amount, payee");
+    acme.edit(MANIFEST, "[options]", "[options]\nencoding = 'windows-1252'");
+    let _host = acme.host().await?;
+    acme.becomes(&acme.create("a"), "Failed/BuildFailed").await?;
+    sql(&acme, "UPDATE source.payments SET payee = 'Lucja'");
+    acme.server.put("/a-2.csv", "a stranger's file")?;
+    acme.ok("waybill job retry a --reason fixed");
+    acme.until("waybill job show a/2 --json", "FinalNameOccupied").await?;
+
+    let story = acme.ok("waybill job explain a/2 --json").json();
+    assert_eq!(story["keyed_rows"]["owed"]["counts"], json!({}));
+    assert!(story["recommended"]["request"]["path"].as_str().unwrap().contains("/actions/retry"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_recovery_knows_that_a_row_of_an_incomplete_set_was_sent_again() -> anyhow::Result<()> {
+    let acme = payments_in_sets().await?;
+    let host = acme.host().await?;
+    acme.server.put("/a-2.csv", "a stranger's file")?;
+    acme.create("a");
+    acme.tells("a", "Once the file that is in the way is gone").await?;
+    let host = dump_while_stopped(&acme, host).await?;
+    acme.ok("waybill row resend acme 1 --reason returned");
+    acme.delivered("b").await?;
+    host.stop();
+
+    let _host = restore(&acme).await?;
+    recover(&acme).says(0, &["1 forgotten file"]);
+    acme.run("waybill row find 1").says(0, &["a person before the restore"]);
     Ok(())
 }

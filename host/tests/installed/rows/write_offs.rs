@@ -43,6 +43,7 @@ async fn the_rest_of_a_partly_sent_release_is_owed_after_a_restore() -> anyhow::
     let _host = restore(&acme).await?;
     recover(&acme).says(0, &["1 forgotten file"]).omits(&["mislaid"]);
     assert_eq!(super::state(&acme, "a"), "rows_owed");
+    assert_eq!(acme.ok("waybill job explain a --json").json()["recommended"]["action"]["kind"], "list_owed_rows");
     add(&acme, 3);
     assert_eq!(next_file(&acme, "c").await?, [3]);
     acme.ok("waybill row resend acme 2 --reason 'they lack it'");

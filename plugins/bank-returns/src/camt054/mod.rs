@@ -10,7 +10,7 @@ mod document;
 
 use answer_fields::text::{Piece, complete};
 use waybill_guest::answers::{
-    Amount, Answer, BankEntry, EntryKind, FileKind, Finding, Findings, OpenRecord, Settings, Statement, Verdict,
+    Amount, Answer, BankEntry, EntryKind, FileKind, Finding, Findings, Review, Settings, Statement, Verdict,
 };
 use waybill_guest::{Declaration, Failure};
 
@@ -125,17 +125,18 @@ impl<'a> Camt054<'a> {
         let finding = Finding { delivery: message.map(|id| id.word.trim().span()), ..Finding::row([&id.word], code) };
         let reasons: Vec<Piece> = transaction.pieces(Field::Reason).cloned().collect();
         let amount = |value, currency| {
-            let span = |field| transaction.word(field).map(|piece| piece.word.trim().span());
-            Some(Amount { value: span(value)?, implied_decimals: 0, currency: span(currency) })
+            let text = |field| transaction.word(field).map(|piece| piece.word.decoded());
+            Some(Amount { value: text(value)?, implied_decimals: 0, currency: text(currency) })
         };
-        findings.report_record(OpenRecord::Entry(BankEntry {
-            statement: Statement { verdict: Some(Verdict::Refused), ..complete(finding, &[id], &reasons)?.into() },
+        let statement = Statement { verdict: Some(Verdict::Refused), ..complete(finding, &[id], &reasons)?.into() };
+        let entry = BankEntry {
             kind,
             key: None,
             names_us: is_same(self.account, transaction.account) == Some(true),
             amount: amount(Field::Amount, Field::Currency),
             original_amount: amount(Field::InstructedAmount, Field::InstructedCurrency)
                 .or_else(|| amount(Field::TransactionAmount, Field::TransactionCurrency)),
-        }))
+        };
+        findings.report_for_review(statement, Review::Entry(entry))
     }
 }

@@ -13,12 +13,11 @@ const CHUNK: u32 = 256 << 10;
 const MOST_LINE_BYTES: u64 = 1 << 20;
 
 /// Gives at most so many bytes from an offset: the host's `input`, or a test's bytes.
-type Source = Rc<dyn Fn(u64, u32) -> Result<Vec<u8>, Failure>>;
+pub(super) type Source = Rc<dyn Fn(u64, u32) -> Result<Vec<u8>, Failure>>;
 
 /// The partner's file, decrypted and unpacked. It is read from front to back, and only a chunk of it is in memory.
 ///
-/// Take its lines with [`next_line`](Self::next_line), or give it to a parser as a [`BufRead`] and make a [`Word`] with the
-/// help of [`position`](Self::position).
+/// Take its lines with [`next_line`](Self::next_line), or give it to a parser as a [`BufRead`].
 pub struct Answer {
     name: String,
     size: u64,
@@ -50,9 +49,13 @@ impl Answer {
     /// The same file from its start, with a place of its own. With it a reader looks ahead, and needs to keep nothing.
     #[must_use]
     pub fn reopen(&self) -> Self {
-        let mut copy = Self::new(self.name.clone(), self.size, Rc::clone(&self.source));
+        let mut copy = Self::new(self.name.clone(), self.size, self.source());
         (copy.failed, copy.furthest) = (Rc::clone(&self.failed), Rc::clone(&self.furthest));
         copy
+    }
+
+    pub(super) fn source(&self) -> Source {
+        Rc::clone(&self.source)
     }
 
     /// Its name at the partner.

@@ -40,18 +40,13 @@ impl<R: AnswerReader> bindings::answers::Guest for AnswersExport<R> {
     fn read_answer(name: String, settings: Vec<Setting>) -> Result<FileKind, Failure> {
         report_panics();
         let answer = Answer::new(name, input::size().unwrap_or_default(), Rc::new(input::read));
-        run::<R>(
-            answer,
-            &Settings::from(settings),
-            Findings::new(Box::new(|call| match call {
-                Call::Report(found) => findings::report_statements(found),
-                Call::ReportRecords(found) => findings::report_records(found),
-                Call::StopAt { offset, is_after_trailer } => findings::stop_at(offset, is_after_trailer),
-                Call::Count(counted) => findings::report_count(counted),
-                Call::SetNotation(notation) => findings::set_notation(notation),
-                Call::NameDelivery(delivery, escaping) => findings::name_delivery(delivery, escaping),
-            })),
-        )
+        let sink = |call: Call<'_>| match call {
+            Call::Report(found) => findings::report(found),
+            Call::KeepText(text) => findings::keep_text(text),
+            Call::StopAt { offset, is_after_trailer } => findings::stop_at(offset, is_after_trailer),
+        };
+        let findings = Findings::new(&answer, Box::new(sink));
+        run::<R>(answer, &Settings::from(settings), findings)
     }
 }
 

@@ -3,21 +3,21 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use super::findings::{Call, MOST_WORD_BYTES};
+use super::decoding::cleaned;
+use super::findings::Call;
 use super::reader::run;
+use super::spans::MOST_WORD_BYTES;
 use super::{
-    Answer, AnswerReader, Count, EntryKind, Escaping, FileKind, Findings, Meaning, Notation, OpenRecord, RowNumber,
-    Settings, Span, Statement, Subject, Verdict,
+    About, Answer, AnswerReader, EntryKind, FileKind, Findings, Meaning, Review, Settings, Span, TextFinding, Verdict,
 };
 use crate::{Failure, Setting};
 
 /// Runs a reader on a file, and returns a line for each finding, or `None` if the file is of another kind.
 ///
 /// A line has the delivery, the subject, the partner's word, its meaning and the reason: `K-1 row 8: NO refused (closed)`.
-/// Open records follow the findings, and then counts, as `K-1 counts 4` and `K-1 counts 1 NO`. Last is `unread from byte 20`,
+/// Records for review follow the findings, and then counts, as `K-1 counts 4` and `K-1 counts 1 NO`. Last is `unread from byte 20`,
 /// if the reader has left text unread.
-/// A word that the reader's own meanings lack is `unknown`. Of XML's escapes, only the five named ones are resolved, and
-/// of JSON's only `\/` and `\"`.
+/// A word that the reader's own meanings lack is `unknown`.
 pub fn read_answer<R: AnswerReader>(
     file: impl AsRef<[u8]>,
     settings: &[(&str, &str)],
@@ -31,101 +31,74 @@ pub fn read_answer<R: AnswerReader>(
     let sink = move |call: Call<'_>| {
         let mut reported = reported.borrow_mut();
         match call {
-            Call::Report(batch) => reported.statements.extend_from_slice(batch),
-            Call::ReportRecords(batch) => reported.records.extend_from_slice(batch),
+            Call::Report(batch) => reported.found.extend_from_slice(batch),
+            Call::KeepText(_) => {}
             Call::StopAt { offset, is_after_trailer } => reported.first_unread = (!is_after_trailer).then_some(offset),
-            Call::Count(count) => reported.counts.push(count),
-            Call::SetNotation(notation) => reported.notation = Some(notation),
-            Call::NameDelivery(span, escaping) => reported.delivery = Some((span, escaping)),
         }
         Ok(())
     };
     let answer = Answer::new("answer".into(), size, Rc::new(source));
-    if run::<R>(answer, &settings, Findings::new(Box::new(sink)))? == FileKind::Other {
+    let findings = Findings::new(&answer, Box::new(sink));
+    if run::<R>(answer, &settings, findings)? == FileKind::Other {
         return Ok(None);
     }
-    let Reported { statements, records, first_unread, counts, notation, delivery } = found.take();
-    let file = File { bytes: file.as_ref(), notation };
-    if let Some((span, escaping)) =
-        delivery.filter(|_| statements.is_empty() && records.is_empty() && counts.is_empty())
-    {
-        return Ok(Some(vec![cut(file, span, escaping)? + " has no findings"]));
-    }
-    let findings = statements.iter().map(|statement| line(file, statement, &meanings));
-    let records = records.iter().map(|record| line_of_record(file, record, &meanings));
-    let counts = counts.iter().map(|count| line_of_count(file, count));
-    let has_text = |&at: &u64| within(file.bytes, Span { at, length: u32::MAX }).iter().any(u8::is_ascii_graphic);
+    let Reported { mut found, first_unread } = found.take();
+    found.sort_by_key(|one| (matches!(one.subject, About::Count(_)), !one.counts_as_it_is()));
+    let has_text = |&at: &u64| within(file.as_ref(), Span { at, length: u32::MAX }).iter().any(u8::is_ascii_graphic);
     let unread = first_unread.filter(has_text).map(|at| Ok(format!("unread from byte {at}")));
-    findings.chain(records).chain(counts).chain(unread).collect::<Result<_, _>>().map(Some)
+    found.iter().map(|one| line(one, &meanings)).chain(unread).collect::<Result<_, _>>().map(Some)
 }
 
 #[derive(Default)]
 struct Reported {
-    statements: Vec<Statement>,
-    records: Vec<OpenRecord>,
+    found: Vec<TextFinding>,
     first_unread: Option<u64>,
-    counts: Vec<Count>,
-    notation: Option<Notation>,
-    delivery: Option<(Span, Escaping)>,
 }
 
-#[derive(Clone, Copy)]
-struct File<'a> {
-    bytes: &'a [u8],
-    notation: Option<Notation>,
-}
-
-fn line_of_record(file: File<'_>, record: &OpenRecord, meanings: &[Meaning]) -> Result<String, Failure> {
-    match record {
-        OpenRecord::Skipped(statement) => Ok(format!("skipped {}", line(file, statement, meanings)?)),
-        OpenRecord::Unclear(unclear) => {
-            let words = unclear.words.iter().map(|span| cut(file, *span, unclear.escaping));
-            Ok(format!("unclear ({})", words.collect::<Result<Vec<_>, _>>()?.join("; ")))
-        }
-        OpenRecord::Entry(entry) => {
+fn line(finding: &TextFinding, meanings: &[Meaning]) -> Result<String, Failure> {
+    let reasons: Vec<_> = finding.reason.iter().cloned().map(cleaned).filter(|text| !text.is_empty()).collect();
+    let reason = if reasons.is_empty() { String::new() } else { format!(" ({})", reasons.join("; ")) };
+    let review = match &finding.review {
+        None | Some(Review::Notice) => String::new(),
+        Some(Review::Unclear) => return Ok(format!("unclear{reason}")),
+        Some(Review::Skipped) => "skipped ".to_owned(),
+        Some(Review::Entry(entry)) => {
             let kind = match entry.kind {
                 EntryKind::Returned => "returned",
                 EntryKind::Doubtful => "doubtful",
                 EntryKind::Possible => "possible",
                 EntryKind::Other => "other",
             };
-            let amounts = entry.amount.iter().chain(&entry.original_amount);
-            let amounts = amounts.map(|one| cut(file, one.value, Escaping::Plain)).collect::<Result<Vec<_>, _>>()?;
-            Ok(format!("{kind} [{}] {}", amounts.join(" of "), line(file, &entry.statement, meanings)?))
+            let amounts: Vec<_> = entry.amount.iter().chain(&entry.original_amount).map(|one| &*one.value).collect();
+            format!("{kind} [{}] ", amounts.join(" of "))
         }
-    }
-}
-
-fn line_of_count(file: File<'_>, count: &Count) -> Result<String, Failure> {
-    let word = |span| cut(file, span, count.escaping);
-    let result = count.code.map(word).or(count.verdict.map(|verdict| Ok(in_words(verdict).to_owned())));
-    let words = [count.delivery.map(word), Some(Ok("counts".to_owned())), Some(word(count.rows)), result];
-    Ok(words.into_iter().flatten().collect::<Result<Vec<_>, _>>()?.join(" "))
-}
-
-fn line(file: File<'_>, statement: &Statement, meanings: &[Meaning]) -> Result<String, Failure> {
-    let finding = &statement.finding;
-    let word = |span: &Span| cut(file, *span, finding.escaping);
-    let words = |spans: &[Span], between: &str| {
-        spans.iter().map(word).collect::<Result<Vec<_>, _>>().map(|all| all.join(between))
     };
-    let delivery = finding.delivery.as_ref().map(word).transpose()?.map(|word| word + " ").unwrap_or_default();
+    let delivery = finding.delivery.as_deref().map(word).transpose()?.map(|word| word + " ").unwrap_or_default();
+    let code = finding.code.as_deref().map(word).transpose()?;
     let subject = match &finding.subject {
-        Subject::File => match &statement.row {
-            None => "file".to_owned(),
-            Some(RowNumber::Line(number)) => format!("line {}", word(number)?),
-            Some(RowNumber::Position(place)) => format!("position {} of {}", place.row, place.of),
-        },
-        Subject::Row(key) => format!("row {}", words(key, ", ")?),
-        Subject::Group(name) => format!("group {}", word(name)?),
+        About::File => "file".to_owned(),
+        About::Row(key) => {
+            format!("row {}", key.iter().map(|one| word(one)).collect::<Result<Vec<_>, _>>()?.join(", "))
+        }
+        About::Line(number) => format!("line {}", word(number)?),
+        About::Position((row, of)) => format!("position {row} of {of}"),
+        About::Group(name) => format!("group {}", word(name)?),
+        About::Count(_) if *finding == TextFinding::no_refusals().of(delivery.trim_end()) => {
+            return Ok(delivery + "has no findings");
+        }
+        About::Count(rows) => {
+            let result = code.as_deref().or(finding.verdict.map(in_words)).unwrap_or_default();
+            return Ok(cleaned(format!("{delivery}counts {} {result}", word(rows)?)));
+        }
     };
-    let code = word(&finding.code)?;
+    let code = code.unwrap_or_default();
     let meaning = meanings.iter().find(|meaning| meaning.code.to_lowercase() == code.to_lowercase());
-    let verdict = statement.verdict.or(meaning.map(|meaning| meaning.verdict)).map_or("unknown", in_words);
-    let notice = if statement.is_notice { " with a notice" } else { "" };
-    let reason =
-        if finding.reason.is_empty() { String::new() } else { format!(" ({})", words(&finding.reason, "; ")?) };
-    Ok(format!("{delivery}{subject}: {code} {verdict}{notice}{reason}"))
+    let verdict = finding.verdict.or(meaning.map(|meaning| meaning.verdict)).map_or("unknown", in_words);
+    let notice = match (&finding.review, finding.verdict) {
+        (Some(Review::Notice), _) | (Some(Review::Entry(_)), Some(Verdict::Accepted)) => " with a notice",
+        _ => "",
+    };
+    Ok(format!("{review}{delivery}{subject}: {}{notice}{reason}", cleaned(format!("{code} {verdict}"))))
 }
 
 const fn in_words(verdict: Verdict) -> &'static str {
@@ -137,23 +110,9 @@ const fn in_words(verdict: Verdict) -> &'static str {
     }
 }
 
-fn cut(file: File<'_>, span: Span, escaping: Escaping) -> Result<String, Failure> {
-    let bytes = within(file.bytes, span);
-    if bytes.len() != span.length as usize || bytes.len() > MOST_WORD_BYTES || bytes.trim_ascii().is_empty() {
-        return Err(Failure::Invalid(format!("the word at byte {} is empty, too long or outside the file", span.at)));
-    }
-    let escapes: &[_] = match escaping {
-        Escaping::Plain => &[],
-        Escaping::Xml => &[("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&apos;", "'"), ("&amp;", "&")],
-        Escaping::DoubledQuotes => &[("\"\"", "\"")],
-    };
-    let text = String::from_utf8_lossy(bytes.trim_ascii()).into_owned();
-    let of_notation: &[_] = match file.notation {
-        None => &[],
-        Some(Notation::Json) => &[("\\/", "/"), ("\\\"", "\"")],
-        Some(Notation::Wrapped) => &[("\r", ""), ("\n", "")],
-    };
-    Ok(of_notation.iter().chain(escapes).fold(text, |text, (written, meant)| text.replace(written, meant)))
+fn word(text: &str) -> Result<String, Failure> {
+    let word = Some(cleaned(text.to_owned())).filter(|word| (1..=MOST_WORD_BYTES).contains(&word.len()));
+    word.ok_or_else(|| Failure::Invalid("a word of a finding is empty or too long".to_owned()))
 }
 
 /// The part of the span that lies in the file.
@@ -220,7 +179,7 @@ mod tests {
         let file = "     1NO\n".repeat(2000).into_bytes();
         for (chunk, reported) in [(Err(Failure::Stopped), Ok(())), (Ok(file), Err(Failure::Stopped))] {
             let answer = Answer::new(String::new(), 18_000, Rc::new(move |_, _| chunk.clone()));
-            let findings = Findings::new(Box::new(move |_| reported.clone()));
+            let findings = Findings::new(&answer, Box::new(move |_| reported.clone()));
             assert_eq!(run::<Careless>(answer, &Settings::default(), findings), Err(Failure::Stopped));
         }
     }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::Span;
+use super::{Escaping, Span, decoding};
 
 /// Some bytes of the answer, such as a line or a field, and where they stand in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,6 +29,11 @@ impl Word {
     /// Its text without the blanks around it. What is not UTF-8 becomes U+FFFD.
     pub fn text(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(self.bytes.trim_ascii())
+    }
+
+    /// Its text as a finding has it: from UTF-8 or else Windows-1252, and without control characters or blanks around it.
+    pub fn decoded(&self) -> String {
+        decoding::text(&self.bytes, None, Escaping::Plain)
     }
 
     /// True if it is this text, in any case of the ASCII letters and without the blanks around it.

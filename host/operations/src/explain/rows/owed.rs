@@ -201,6 +201,11 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
             list,
             "A balance has found its rows further back than a run looks. Send them or write them off with the destination's balance.",
         )
+    } else if has(WhyOwed::Unsure) {
+        Step::new(
+            list,
+            "The partner may have these rows already. Ask them, resend by their keys those that they lack, and write the others off.",
+        )
     } else if has(WhyOwed::Missing) && rows.has_purged_rows {
         Step::new(
             give_up,

@@ -5,6 +5,7 @@
 
 mod v0_1;
 mod v0_2;
+mod v0_5;
 mod v0_6;
 
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use waybill_remote::{Reader, Writer};
 use crate::sandbox::bindings::evidence::{Listing, Observation, Receipt};
 use crate::sandbox::bindings::findings::{FileKind, Meaning};
 use crate::sandbox::bindings::settings::Declaration;
+use crate::sandbox::bindings::signing::{Request, Sealed};
 use crate::sandbox::bindings::types::{Failure, FileFacts, Job, Setting};
 use crate::sandbox::component::InterfaceVersion;
 use crate::sandbox::resources::OutputFile;
@@ -24,6 +26,7 @@ use crate::sandbox::worlds::State;
 
 /// The outer error is a trap. The inner error is a failure that the plugin returned.
 type CallResult<T> = wasmtime::Result<Result<T, Failure>>;
+type SealedHeaders = Vec<(String, Resource<Sealed>)>;
 
 /// The calls about settings. The defaults serve plugins before 0.3.0, which declare none.
 #[async_trait]
@@ -68,6 +71,15 @@ pub(crate) trait DestinationWorld: Configurable {
         before: Option<&Listing>,
         reader: Resource<Reader>,
     ) -> CallResult<Observation>;
+
+    /// False before 0.6.0. The loader then refuses a manifest that needs `sign`.
+    fn can_sign(&self) -> bool {
+        false
+    }
+
+    async fn sign(&self, _: &mut Store<State>, _: &[Setting], _: &Request) -> CallResult<SealedHeaders> {
+        Err(wasmtime::Error::msg("it does not export `sign`"))
+    }
 }
 
 #[async_trait]
@@ -107,9 +119,10 @@ pub(crate) fn destination(
     Ok(match version {
         InterfaceVersion::V0_1_0 => Arc::new(v0_1::DestinationPre::new(linked)?),
         InterfaceVersion::V0_2_0 => Arc::new(v0_2::DestinationPre::new(linked)?),
-        InterfaceVersion::V0_3_0 | InterfaceVersion::V0_4_0 | InterfaceVersion::V0_5_0 | InterfaceVersion::V0_6_0 => {
-            Arc::new(v0_6::DestinationPre::new(linked)?)
+        InterfaceVersion::V0_3_0 | InterfaceVersion::V0_4_0 | InterfaceVersion::V0_5_0 => {
+            Arc::new(v0_5::DestinationPre::new(linked)?)
         }
+        InterfaceVersion::V0_6_0 => Arc::new(v0_6::DestinationPre::new(linked)?),
     })
 }
 

@@ -1,17 +1,19 @@
-//! The adapter for 0.6.0, the newest version. It converts nothing, and also serves 0.3.0 to 0.5.0, whose exports are the same.
+//! The adapter for 0.6.0, the newest version. It converts nothing, and also serves the builders and readers of 0.3.0 to
+//! 0.5.0, whose exports are the same.
 
 use async_trait::async_trait;
 use wasmtime::Store;
 use wasmtime::component::Resource;
 use waybill_remote::{Reader, Writer};
 
-use super::{AnswersWorld, BuilderWorld, CallResult, Configurable, DeliverCall, DestinationWorld};
+use super::{AnswersWorld, BuilderWorld, CallResult, Configurable, DeliverCall, DestinationWorld, SealedHeaders};
 pub(super) use crate::sandbox::bindings::answers::AnswersPre;
 pub(super) use crate::sandbox::bindings::builder::BuilderPre;
 pub(super) use crate::sandbox::bindings::destination::DestinationPre;
 use crate::sandbox::bindings::evidence::{Listing, Observation, Receipt};
 use crate::sandbox::bindings::findings::{FileKind, Meaning};
 use crate::sandbox::bindings::settings::Declaration;
+use crate::sandbox::bindings::signing::Request;
 use crate::sandbox::bindings::types::{Job, Setting};
 use crate::sandbox::resources::OutputFile;
 use crate::sandbox::worlds::State;
@@ -63,6 +65,19 @@ impl DestinationWorld for DestinationPre<State> {
     ) -> CallResult<Observation> {
         let instance = self.instantiate_async(&mut *store).await?;
         instance.call_observe(store, &delivery.job, &delivery.expected, before, &delivery.auxiliary, reader).await
+    }
+
+    fn can_sign(&self) -> bool {
+        true
+    }
+
+    async fn sign(
+        &self,
+        store: &mut Store<State>,
+        settings: &[Setting],
+        request: &Request,
+    ) -> CallResult<SealedHeaders> {
+        self.instantiate_async(&mut *store).await?.call_sign(store, settings, request).await
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) fn job(job: &ClaimedJob, settings: &[(String, String)]) -> Result<typ
     })
 }
 
-fn moment(time: time::OffsetDateTime) -> Result<types::Moment, String> {
+pub(super) fn moment(time: time::OffsetDateTime) -> Result<types::Moment, String> {
     Ok(types::Moment {
         year: u16::try_from(time.year()).map_err(|_| format!("the job's creation year {} is negative", time.year()))?,
         month: time.month().into(),

@@ -8,6 +8,8 @@ use wasmtime::component::{Linker, Resource, ResourceType, WasmList};
 use waybill_remote::{Reader, Writer};
 
 use super::State;
+use super::findings::v0_5::{self as findings_v0_5, spans};
+use crate::sandbox::bindings::signing::{self, HostSealed, Sealed};
 use crate::sandbox::bindings::{entropy, findings, input, log, output, remote, source, types};
 use crate::sandbox::component::{InterfaceVersion, PACKAGE};
 use crate::sandbox::resources::{OpenRows, OutputFile};
@@ -45,7 +47,7 @@ pub(crate) fn link(linker: &mut Linker<State>, world: World, version: InterfaceV
     match world {
         World::Builder => builder(linker, name),
         World::Destination => destination(linker, name),
-        World::Answers => answers(linker, name),
+        World::Answers => answers(linker, version, name),
     }
 }
 
@@ -80,19 +82,24 @@ fn builder(linker: &mut Linker<State>, name: impl Fn(&str) -> String) -> wasmtim
     Ok(())
 }
 
-fn answers(linker: &mut Linker<State>, name: impl Fn(&str) -> String) -> wasmtime::Result<()> {
+fn answers(
+    linker: &mut Linker<State>,
+    version: InterfaceVersion,
+    name: impl Fn(&str) -> String,
+) -> wasmtime::Result<()> {
     link_input(linker, &name("input"))?;
     let mut instance = linker.instance(&name("findings"))?;
-    function!(instance, "report", findings::Host::report, found: Vec<findings::Finding>);
-    function!(instance, "report-statements", findings::Host::report_statements, found: Vec<findings::Statement>);
-    function!(instance, "set-notation", findings::Host::set_notation, written: findings::Notation);
-    function!(
-        instance, "name-delivery", findings::Host::name_delivery,
-        delivery: findings::Span, written: findings::Escaping
-    );
-    function!(instance, "report-records", findings::Host::report_records, found: Vec<findings::OpenRecord>);
-    function!(instance, "stop-at", findings::Host::stop_at, offset: u64, is_after_trailer: bool);
-    function!(instance, "report-count", findings::Host::report_count, counted: findings::Count);
+    if matches!(version, InterfaceVersion::V0_4_0 | InterfaceVersion::V0_5_0) {
+        function!(instance, "report", findings_v0_5::report, found: Vec<spans::Finding>);
+        function!(instance, "report-statements", findings_v0_5::report_statements, found: Vec<spans::Statement>);
+        function!(instance, "report-count", findings_v0_5::report_count, counted: spans::Count);
+        function!(instance, "name-delivery", findings_v0_5::name_delivery, word: spans::Span, written: spans::Escaping);
+        function!(instance, "set-notation", findings_v0_5::set_notation, written: spans::Notation);
+    } else {
+        function!(instance, "report", findings::Host::report, found: Vec<findings::Finding>);
+        function!(instance, "keep-text", findings::Host::keep_text, text: String);
+        function!(instance, "stop-at", findings::Host::stop_at, offset: u64, is_after_trailer: bool);
+    }
     Ok(())
 }
 
@@ -105,6 +112,7 @@ fn link_input(linker: &mut Linker<State>, name: &str) -> wasmtime::Result<()> {
 
 fn destination(linker: &mut Linker<State>, name: impl Fn(&str) -> String) -> wasmtime::Result<()> {
     let _types_only = linker.instance(&name("evidence"))?;
+    link_signing(linker, &name("signing"))?;
     let mut instance = linker.instance(&name("remote"))?;
     resource!(instance, "reader", Reader, remote::HostReader::drop);
     function!(instance, "[method]reader.stat", remote::HostReader::stat, reader: Resource<Reader>, name: String);
@@ -116,10 +124,13 @@ fn destination(linker: &mut Linker<State>, name: impl Fn(&str) -> String) -> was
         instance, "[method]reader.read", remote::HostReader::read,
         reader: Resource<Reader>, name: String, offset: u64, most: u32
     );
-    function!(
-        instance, "[method]reader.digest", remote::HostReader::digest,
-        reader: Resource<Reader>, name: String, algorithm: String
-    );
+    // Only versions before 0.6.0 have this function.
+    instance.func_wrap(
+        "[method]reader.digest",
+        |store: StoreContextMut<'_, State>, (reader, name, algorithm): (Resource<Reader>, String, String)| {
+            Ok((store.data().table.get(&reader)?.digest(&name, &algorithm).map_err(super::convert::failure),))
+        },
+    )?;
     function!(
         instance, "[method]reader.ask", remote::HostReader::ask,
         reader: Resource<Reader>, route: String, request: remote::ApiRequest
@@ -136,6 +147,7 @@ fn destination(linker: &mut Linker<State>, name: impl Fn(&str) -> String) -> was
         instance, "[method]writer.put", remote::HostWriter::put,
         writer: Resource<Writer>, name: String, bytes: Vec<u8>
     );
+    function!(instance, "[method]writer.chunks-to-stage", remote::HostWriter::chunks_to_stage, writer: Resource<Writer>);
     function!(
         instance, "[method]writer.stage", remote::HostWriter::stage,
         writer: Resource<Writer>, route: String, request: remote::ApiRequest
@@ -143,6 +155,21 @@ fn destination(linker: &mut Linker<State>, name: impl Fn(&str) -> String) -> was
     function!(
         instance, "[method]writer.commit", remote::HostWriter::commit,
         writer: Resource<Writer>, request: remote::ApiRequest
+    );
+    Ok(())
+}
+
+fn link_signing(linker: &mut Linker<State>, name: &str) -> wasmtime::Result<()> {
+    let mut instance = linker.instance(name)?;
+    resource!(instance, "sealed", Sealed, HostSealed::drop);
+    function!(instance, "[static]sealed.text", HostSealed::text, text: String);
+    function!(instance, "[static]sealed.body", HostSealed::body,);
+    function!(instance, "[static]sealed.join", HostSealed::join, parts: Vec<Resource<Sealed>>);
+    function!(instance, "[method]sealed.hash", HostSealed::hash, value: Resource<Sealed>, algorithm: signing::Digest);
+    function!(instance, "[method]sealed.encode", HostSealed::encode, value: Resource<Sealed>, to: signing::Encoding);
+    function!(
+        instance, "[method]sealed.sign", HostSealed::sign,
+        value: Resource<Sealed>, key: String, derivation: Vec<String>
     );
     Ok(())
 }

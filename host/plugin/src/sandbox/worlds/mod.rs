@@ -14,6 +14,7 @@ pub(crate) mod output;
 mod redaction;
 mod remote;
 mod scratch;
+pub(crate) mod signing;
 pub(crate) mod source;
 pub(crate) mod wasi;
 
@@ -53,6 +54,8 @@ pub(crate) struct State {
     pub(crate) input: Option<waybill_spool::SpoolFile>,
     /// Readers only.
     pub(crate) reading: Option<findings::Reading>,
+    /// Only in `sign`.
+    pub(crate) recipe: Option<waybill_remote::Recipe>,
     pub(crate) table: ResourceTable,
     pub(crate) consumption: Consumption,
     pub(crate) usage: Usage,
@@ -105,6 +108,7 @@ impl State {
             source: None,
             input: None,
             reading: None,
+            recipe: None,
             output: None,
             queries: 0,
             source_wait: SourceWait::default(),

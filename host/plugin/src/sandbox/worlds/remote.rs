@@ -45,17 +45,6 @@ impl HostReader for State {
         Ok(reply.map_err(failure))
     }
 
-    async fn digest(
-        &mut self,
-        reader: Resource<Reader>,
-        name: String,
-        algorithm: String,
-    ) -> wasmtime::Result<Result<Option<Vec<u8>>, Failure>> {
-        let reply = self.table.get(&reader)?.digest(&name, &algorithm);
-        self.usage.request("digest", &name, &reply);
-        Ok(reply.map_err(failure))
-    }
-
     async fn ask(
         &mut self,
         reader: Resource<Reader>,
@@ -111,6 +100,12 @@ impl HostWriter for State {
     ) -> wasmtime::Result<Result<(), Failure>> {
         let reply = self.table.get(&writer)?.put(&name, bytes).await;
         self.usage.request("put", &name, &reply);
+        Ok(reply.map_err(failure))
+    }
+
+    async fn chunks_to_stage(&mut self, writer: Resource<Writer>) -> wasmtime::Result<Result<u32, Failure>> {
+        let reply = self.table.get(&writer)?.chunks_to_stage();
+        self.usage.request("chunks-to-stage", "", &reply);
         Ok(reply.map_err(failure))
     }
 

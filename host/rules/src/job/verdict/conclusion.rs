@@ -92,7 +92,7 @@ reasons! {
         Interrupted = "interrupted":
             "The delivery was interrupted after the request to publish; a later check looks for evidence at the partner.",
         TemporaryTaken = "temporary_taken":
-            "Nothing was published, but the uploaded file is gone from its temporary name: the partner may have taken it.",
+            "Nothing was published, but the uploaded file is gone from its temporary name, or an API calls it complete: the partner may have taken it.",
         LookFailed = "look_failed":
             "The final name could not be checked, or only too early to count.",
         NotVisible = "not_visible":

@@ -10,6 +10,7 @@ use anyhow::{Context as _, bail};
 use serde_json::json;
 use uuid::Uuid;
 use waybill_bundle::{DESTINATIONS_FILE, DESTINATIONS_FOLDER, DestinationTexts, read_text, with_shared_table};
+use waybill_operations::bundles::connectable;
 use waybill_operations::server_check::{self, findings_text};
 use waybill_operations::{Message, OperationError};
 use waybill_plugin::{Destination, ExaminedBundle, examine_all, examine_texts};
@@ -66,7 +67,8 @@ impl Add {
         let examined = examine_texts(&directory, Some(Ok(texts)), None)?;
         let destination = accepted(&examined, bundle, id)?;
         self.check_inherited(destination, bundle)?;
-        let findings = self.check(&examined, destination, files.public_key.is_some(), prompt, output).await?;
+        let findings =
+            self.check(&examined, destination, &directory, files.public_key.is_some(), prompt, output).await?;
 
         files.ignore_secrets()?;
         if let Some(rewritten) = &rewritten {
@@ -194,6 +196,7 @@ impl Add {
         &self,
         examined: &ExaminedBundle,
         destination: &Destination,
+        directory: &Path,
         has_new_key: bool,
         prompt: Prompt,
         output: Output,
@@ -205,7 +208,9 @@ impl Add {
             return Ok(None);
         };
         output.say(&format!("Checking {} without delivering anything.", destination.account()))?;
-        let report = server_check::check_unrecorded(destination, manifest).await;
+        let compiled = crate::cli::plugin::compiled_directory().unwrap_or_default();
+        let destination = Box::pin(connectable(destination, manifest, directory, &compiled)).await?;
+        let report = server_check::check_unrecorded(&destination, manifest).await;
         let findings = interview::agreeing(report, &[], Prompt::new(true))?;
         output.say(&findings_text(&findings))?;
         Ok(Some(findings))

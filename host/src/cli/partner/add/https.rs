@@ -37,7 +37,7 @@ struct CredentialOptions {
     /// API: the header for the token, if it is no bearer token.
     #[arg(long, value_name = "NAME")]
     token_header: Option<String>,
-    /// API: where tokens are issued for our client credentials of OAuth 2.
+    /// API: where tokens of OAuth 2 are issued.
     #[arg(long, value_name = "URL", requires = "oauth_client")]
     oauth_url: Option<String>,
     /// API: our client id.
@@ -58,6 +58,9 @@ struct CredentialOptions {
     /// API: a further field of the request for a token, such as `audience=orders`. It can be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = named_value, requires = "oauth_url")]
     oauth_field: Vec<(String, String)>,
+    /// API: such a field whose value is a secret in a file, such as `refresh_token=acme.token`. It can be repeated.
+    #[arg(long, value_name = "NAME=FILE", value_parser = named_value, requires = "oauth_url")]
+    oauth_field_file: Vec<(String, String)>,
     /// API: a further header of the request for a token. It can be repeated, and must be no secret.
     #[arg(long, value_name = "NAME=VALUE", value_parser = named_value, requires = "oauth_url")]
     oauth_header: Vec<(String, String)>,
@@ -174,9 +177,16 @@ impl HttpsOptions {
             entries.extend(file.as_deref().map(absolute).transpose()?.map(|path| (key, path)));
         }
         entries.extend(given.oauth_secret_in_body.then(|| ("oauth_secret_in_body", true.into())));
-        for (key, pairs) in [("oauth_fields", &given.oauth_field), ("oauth_headers", &given.oauth_header)] {
-            let table = pairs.iter().map(|(name, value)| (name.clone(), Value::from(value.as_str()))).collect();
-            entries.extend((!pairs.is_empty()).then_some((key, Value::Table(table))));
+        let table_of = |pairs: &[(String, String)]| -> toml::Table {
+            pairs.iter().map(|(name, value)| (name.clone(), Value::from(value.as_str()))).collect()
+        };
+        let mut fields = table_of(&given.oauth_field);
+        for (name, file) in &given.oauth_field_file {
+            let place = toml::Table::from_iter([("file".to_owned(), absolute(file.as_ref())?)]);
+            fields.insert(name.clone(), Value::Table(place));
+        }
+        for (key, table) in [("oauth_fields", fields), ("oauth_headers", table_of(&given.oauth_header))] {
+            entries.extend((!table.is_empty()).then_some((key, Value::Table(table))));
         }
         Ok(entries)
     }

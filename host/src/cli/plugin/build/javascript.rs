@@ -13,7 +13,7 @@ use tokio::process::Command;
 use waybill_bundle::World;
 
 use super::reason::JAVASCRIPT_WHOLE;
-use super::steps::{BuildFault, Steps, answers, end_of, says};
+use super::steps::{BuildFault, Steps, answers, end_of, limited, says};
 use super::{node, tools};
 use crate::cli::plugin::sources::is_typescript;
 
@@ -23,13 +23,15 @@ const COMPILER: &str = "node_modules/@bytecodealliance/componentize-js";
 const LOCK: &str = include_str!("../../../../../plugins/javascript/package-lock.json");
 
 /// What the directory of a build starts with.
-const FILES: [(&str, &str); 9] = [
+const FILES: [(&str, &str); 11] = [
     ("async-functions.js", include_str!("javascript/async-functions.js")),
     ("promises.js", include_str!("javascript/promises.js")),
     ("package.json", include_str!("../../../../../plugins/javascript/package.json")),
     ("package-lock.json", LOCK),
     ("build.js", include_str!("javascript/build.js")),
     ("bundle.js", include_str!("javascript/bundle.js")),
+    ("compiler.js", include_str!("javascript/compiler.js")),
+    ("defaults.js", include_str!("javascript/defaults.js")),
     ("exceptions.js", include_str!("javascript/exceptions.js")),
     ("runtime.js", include_str!("javascript/runtime.js")),
     ("types.js", include_str!("javascript/types.js")),
@@ -72,7 +74,7 @@ pub(super) async fn build(
         "entry": entry, "tools": ours.to_string_lossy(), "compiler": compiler.join(COMPILER).to_string_lossy(),
         "marker": JAVASCRIPT_WHOLE, "into": into.to_string_lossy(),
     });
-    let mut script = Command::new("node");
+    let mut script = limited("node");
     script.current_dir(work.path()).arg("build.js").arg(request.to_string());
     match steps.run(&format!("building the {} from {language}", part.noun()), &mut script).await? {
         None => Ok(serde_json::from_value(json(&work.path().join("inputs.json"))?)

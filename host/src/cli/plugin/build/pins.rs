@@ -53,6 +53,10 @@ impl Pins {
         Ok(Self { renewed: text, ..pins })
     }
 
+    pub fn all_match(&self) -> bool {
+        self.changed.is_empty() && self.unpinned.is_empty()
+    }
+
     pub fn write(&self) -> anyhow::Result<()> {
         if self.changed.is_empty() {
             return Ok(());
@@ -65,7 +69,7 @@ impl Pins {
     pub fn refusal(&self) -> Option<String> {
         (!self.changed.is_empty()).then(|| {
             format!(
-                "this build would change the pin of {} in partner.toml, so the components and their pins stay as they were. If the change is meant, build without --locked. Otherwise use the component that was pinned: a second build of the same sources can differ.",
+                "this build would change the pin of {} in partner.toml, so the components and their pins stay as they were. If the change is meant, build without --locked. Otherwise use the component that was pinned: another version of Waybill or of the compiler builds other bytes, and outside Rust every build does.",
                 self.changed.join(" and ")
             )
         })

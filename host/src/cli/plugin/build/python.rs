@@ -15,7 +15,7 @@ use tokio::process::Command;
 use waybill_bundle::World;
 
 use self::requirements::{Requirements, local_paths, native_modules};
-use super::steps::{BuildFault, Steps, answers, end_of, says};
+use super::steps::{BuildFault, Steps, answers, end_of, limited, says};
 use super::tools;
 
 /// Starts the compiler without its script. The script's first line holds its installation path, which breaks when a cache is moved.
@@ -23,9 +23,10 @@ const COMPONENTIZE: &str = "import sys; from componentize_py import script; sys.
 /// The compiler's version, and the digests of its files.
 const COMPILER: &str = include_str!("../../../../../plugins/python/requirements.txt");
 const GUARDS: &str = include_str!("python/waybill_guards.py");
+const DEFAULTS: &str = include_str!("python/waybill_defaults.py");
 const ENTRY: &str = include_str!("python/entry.py");
 /// What a component depends on, apart from its sources.
-pub(super) const OPTIONS: [&str; 3] = [COMPILER, ENTRY, GUARDS];
+pub(super) const OPTIONS: [&str; 4] = [COMPILER, ENTRY, GUARDS, DEFAULTS];
 const ENTRY_MODULE: &str = "waybill_entry";
 const PIP_INSTALL: [&str; 5] = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check"];
 
@@ -77,7 +78,8 @@ pub(super) async fn build(
     written(&entry, &format!("{ENTRY_MODULE}.py"), &start)?;
 
     written(&entry, "waybill_guards.py", GUARDS)?;
-    let mut componentize = Command::new(python);
+    written(&entry, "waybill_defaults.py", DEFAULTS)?;
+    let mut componentize = limited(python);
     componentize
         .current_dir(&sources)
         .env("PYTHONDONTWRITEBYTECODE", "1")

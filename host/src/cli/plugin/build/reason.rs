@@ -20,7 +20,7 @@ fn of_python(said: &str) -> String {
     let mut is_ours = false;
     let authors = reason.lines().filter(|line| {
         // A frame's source lines are indented further than its first line.
-        is_ours = line.contains("/waybill_entry.py\"") || (is_ours && line.starts_with("    "));
+        is_ours = line.contains("File \"/2/waybill_") || (is_ours && line.starts_with("    "));
         !is_ours
     });
     // The sources and the packages are mounted under names of the compiler's.

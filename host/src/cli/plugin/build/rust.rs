@@ -1,6 +1,7 @@
 //! Rust: cargo makes a component for wasm32-wasip2, or a core module for wasm32-unknown-unknown.
 
 mod compiler;
+mod paths;
 mod unfit;
 
 use std::path::{Path, PathBuf};
@@ -10,10 +11,34 @@ use waybill_bundle::World;
 
 use self::compiler::{BARE, Compiler, WASI};
 use super::steps::{BuildFault, Steps};
+use crate::cli::plugin::sdk;
+
+/// How a plugin is built.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Recipe {
+    Current,
+    /// With this machine's paths and the bundle's present copy of the library, to match a pin of version 0.4.0 or earlier.
+    Earlier,
+}
+
+/// False if the bundle's lock file shows that this version of the program has built it.
+pub(super) fn may_have_earlier_pins(bundle: &Path) -> bool {
+    let ours = concat!("name = \"waybill-guest\"\nversion = \"", env!("CARGO_PKG_VERSION"), "\"");
+    !std::fs::read_to_string(bundle.join("Cargo.lock")).is_ok_and(|lock| lock.contains(ours))
+}
 
 /// Returns the sources that cargo has compiled, apart from those of published crates.
-pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, into: &Path) -> Result<Vec<PathBuf>, BuildFault> {
+pub(super) async fn build(
+    steps: &Steps,
+    bundle: &Path,
+    part: World,
+    recipe: Recipe,
+    into: &Path,
+) -> Result<Vec<PathBuf>, BuildFault> {
     let sources = bundle.join(part.name());
+    if recipe == Recipe::Current {
+        sdk::refresh(bundle, &sources)?;
+    }
     let Package { library, target } = Package::read(&sources)?;
     let compiler = Compiler::find(steps, &sources, target).await?;
     if target.is_none() && compiler.target() == BARE {
@@ -26,6 +51,9 @@ pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, into: &Path
     // other's interface.
     let mut cargo = compiler.cargo(&sources, "build");
     cargo.args(["--release", "--message-format", "json-render-diagnostics"]);
+    if recipe == Recipe::Current {
+        paths::remap(&mut cargo, compiler.rustc(), bundle, &sources).await;
+    }
     steps.begin(&format!("building the {} from Rust", part.noun()));
     let done = cargo.output().await.context("cargo cannot be run")?;
     let failed = format!("{}/ does not build", part.name());
@@ -43,6 +71,12 @@ pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, into: &Path
             said: String::new(),
         });
     };
+    if wraps_unasked(&done.stdout, &[bundle, sources.as_path()]) {
+        steps.warn(&format!(
+            "in the {}, a sum that is too large for its type silently becomes a wrong number; add `overflow-checks = true` under [profile.release] in Cargo.toml",
+            part.noun()
+        ));
+    }
     let inputs = listed_sources(&module.with_extension("d"));
     let module = std::fs::read(&module).with_context(|| format!("{} cannot be read", module.display()))?;
     if let Some(why) = unfit::in_module(compiler, &sources, &module).await {
@@ -50,6 +84,13 @@ pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, into: &Path
     }
     std::fs::write(into, module).with_context(|| format!("{} cannot be written", into.display()))?;
     Ok(inputs)
+}
+
+/// True if cargo has built without overflow checks, and no `Cargo.toml` in these folders has chosen that.
+fn wraps_unasked(messages: &[u8], folders: &[&Path]) -> bool {
+    let mut manifests = folders.iter().filter_map(|folder| std::fs::read_to_string(folder.join("Cargo.toml")).ok());
+    !String::from_utf8_lossy(messages).contains("\"overflow_checks\":true")
+        && !manifests.any(|text| text.contains("overflow-checks"))
 }
 
 /// Reads the rule for make that cargo writes beside a module. Without it, only a warning is lost: cargo decides what to build.
@@ -103,6 +144,15 @@ fn artefact(messages: &[u8], library: &str) -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_project_without_overflow_checks_is_warned_unless_it_has_chosen_that() {
+        let (folder, unchecked) = (tempfile::tempdir().unwrap(), br#"{"profile":{"overflow_checks":false}}"#);
+        assert!(wraps_unasked(unchecked, &[folder.path()]));
+        assert!(!wraps_unasked(br#"{"profile":{"overflow_checks":true}}"#, &[folder.path()]));
+        std::fs::write(folder.path().join("Cargo.toml"), "profile.release.overflow-checks = false").unwrap();
+        assert!(!wraps_unasked(unchecked, &[folder.path()]));
+    }
 
     #[test]
     fn the_module_is_found_among_cargos_messages() {

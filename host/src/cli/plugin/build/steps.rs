@@ -1,6 +1,7 @@
 //! Running the languages' own tools: a line that says what is under way, and their output only when they fail.
 
 use std::io::IsTerminal as _;
+use std::os::unix::process::ExitStatusExt as _;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -12,6 +13,11 @@ use crate::cli::output::Output;
 
 /// How many of its last lines are shown when a tool fails to install something.
 const LINES: usize = 60;
+
+/// The processor time after which a compiler is ended. An ordinary build needs a tenth of it.
+const COMPILER_SECONDS: u32 = 300;
+/// The signal that ends a process at that limit.
+const SIGXCPU: i32 = 24;
 
 /// Why a part was not built.
 #[derive(Debug)]
@@ -78,9 +84,22 @@ impl Steps {
             return Ok(None);
         }
         let said = [done.stdout, done.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).concat();
+        if done.status.signal() == Some(SIGXCPU) || said.contains("killed by signal: SIGXCPU") {
+            return Ok(Some(format!(
+                "The build was still computing after {COMPILER_SECONDS} s. It runs the top level of each module, so look for an endless loop there, or remove imports until you find the package that never finishes loading."
+            )));
+        }
         let lines: Vec<&str> = said.lines().filter(|line| !line.trim().is_empty()).collect();
         Ok(Some(lines.join("\n")))
     }
+}
+
+/// The command for a compiler that runs the plugin's own code, which may never end. The limit also holds for its children.
+pub(super) fn limited(program: impl AsRef<std::ffi::OsStr>) -> Command {
+    let mut shell = Command::new("/bin/sh");
+    let script = format!("ulimit -c 0; ulimit -S -t {COMPILER_SECONDS} 2>/dev/null; exec \"$0\" \"$@\"");
+    shell.arg("-c").arg(script).arg(program);
+    shell
 }
 
 /// The last lines of a tool's output.

@@ -24,14 +24,16 @@ pub(super) fn report(report: &Report) -> String {
     }
     let deliveries: usize = report.cases.iter().map(|case| case.placed().count() + case.sessions.len()).sum();
     let cases = report.cases.len();
+    let warnings = report.cases.iter().flat_map(|case| &case.checks).filter(|check| check.is_warning()).count();
     text + &format!(
-        "\n{}{}: {}, {}, {} in {:.1} s\n",
+        "\n{}{}: {}, {}, {} in {:.1} s{}\n",
         report.partner,
         if report.revision == 0 { String::new() } else { format!(", revision {}", report.revision) },
         if report.passed { "passed" } else { "FAILED" },
         counted(cases as u64, "case"),
         if deliveries == 1 { "1 delivery".to_owned() } else { format!("{deliveries} deliveries") },
-        report.seconds
+        report.seconds,
+        if warnings == 0 { String::new() } else { format!(", with {}", counted(warnings as u64, "warning")) }
     )
 }
 

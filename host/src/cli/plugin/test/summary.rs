@@ -61,7 +61,8 @@ pub(super) fn report(report: &Report, blessed: bool) -> String {
         for session in &case.sessions {
             text += &one_session(session);
         }
-        let written = |name: &str| blessed && matches!(name, "golden file" | "file beside" | "findings" | "requests");
+        let written =
+            |name: &str| blessed && matches!(name, "golden file" | "file beside" | "findings" | "requests" | "labels");
         for check in case.checks.iter().filter(|check| {
             check.passed && (written(check.name) || matches!(check.name, "deliveries" | "tie" | "warning"))
         }) {

@@ -22,7 +22,13 @@ pub(super) fn report(report: &Report) -> String {
 fn one_case(text: &mut String, case: &CaseReport) {
     let _ = writeln!(text, "{}", case.name);
     for check in &case.checks {
-        let mark = if check.passed { "ok  " } else { "FAIL" };
+        let mark = if check.is_warning() {
+            "    "
+        } else if check.passed {
+            "ok  "
+        } else {
+            "FAIL"
+        };
         let _ = writeln!(text, "  {mark} {}: {}", check.name, check.says);
     }
     for session in &case.sessions {

@@ -2,8 +2,11 @@
 //! runs these tests. An outside tool judges each.
 
 mod parquet;
+mod signed;
+mod tus;
 mod typescript;
 mod workbook;
+mod workbook_answers;
 
 use waybill_tests::BundleDirectory;
 

@@ -3,45 +3,45 @@
 
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { bundle } from './bundle.js';
+import { loadCompiler } from './compiler.js';
+import { calledIn, mistakeIn } from './defaults.js';
 import { advice, frames, packageOf, TOO_EARLY } from './exceptions.js';
 
 const EXCEPTION = /^Exception while evaluating top-level script\n(?:\S*:\d+:\d+ )?(.*?)\n(?:Additionally, |Stack:)/ms;
 
 const request = JSON.parse(process.argv[2]);
-const { sources, wit, part, entry, compiler, marker, into } = request;
+const { sources, wit, part, entry, marker, into } = request;
 
 function refuse(reason, whole) {
   writeFileSync(process.stderr.fd, whole ? `${reason}\n${marker}\n${whole}\n` : `${reason}\n`);
   process.exit(1);
 }
 
-/** The version of the plugin interface that the bundle has a copy of. */
-function interfaceVersion() {
+/** Reads the bundle's copy of the plugin interface. Returns its version, and the functions that the host calls. */
+function readInterface() {
   const files = existsSync(wit) ? readdirSync(wit).filter((name) => name.endsWith('.wit')) : [];
   const text = files.map((name) => readFileSync(join(wit, name), 'utf8')).join('\n');
-  return (
+  const version =
     text.match(/^package waybill:partner@([^;\s]+)/m)?.[1] ??
-    refuse(`${wit} does not hold the plugin interface: copy that folder from a bundle made by \`waybill plugin new\`.`)
-  );
+    refuse(`${wit} does not hold the plugin interface: copy that folder from a bundle made by \`waybill plugin new\`.`);
+  return { version, called: calledIn(text, part) };
 }
 
 /** The module that the compiler gets. It loads the runtime first, and wraps the plugin's exports. */
 function main(exports) {
   const wrapped = exports.map(
-    (name, at) => `const e${at} = exported(plugin[${JSON.stringify(name)}]);\nexport { e${at} as ${name} };\n`,
+    (name, at) => `const e${at} = exported(functionOf(plugin, '${name}'));\nexport { e${at} as ${name} };\n`,
   );
   const imports = "import { checkTopLevel, exported } from './runtime.js';\nimport * as plugin from './plugin.js';";
-  return `${imports}\ncheckTopLevel();\n${wrapped.join('')}`;
+  return `${imports}\nimport { functionOf } from './defaults.js';\ncheckTopLevel();\n${wrapped.join('')}`;
 }
 
 /** Returns nothing if the component is written, and otherwise why the compiler failed. */
-async function compile({ code, exports, places }) {
+async function compile({ code, places }) {
   writeFileSync('plugin.js', code);
   writeFileSync('lines.js', `export default ${JSON.stringify(places)};\n`);
-  writeFileSync('main.js', main(exports));
-  const { componentize } = await import(pathToFileURL(join(compiler, 'src/componentize.js')));
+  writeFileSync('main.js', main(called));
   // Randomness and the clock stay, and the host answers them. Without them the compiler would put constants in their place.
   const options = { sourcePath: 'main.js', witPath: wit, worldName: part, disableFeatures: ['http', 'fetch-event'] };
   let component;
@@ -69,16 +69,19 @@ async function bundled(late) {
   return result.problems ? refuse(result.problems.join('\n')) : result;
 }
 
-const version = interfaceVersion();
+const { version, called } = readInterface();
 if (!existsSync(join(sources, entry))) refuse(`There is neither ${part}.js nor ${part}.ts in ${sources}.`);
 const typed = entry.endsWith('.ts') && (await import('./types.js'));
 // The types come first, so that an editor has them even if the plugin does not build.
 if (typed) await typed.writeTypes({ ...request, version });
 const plugin = await bundled();
+const mistake = mistakeIn({ ...plugin, entry, source: readFileSync(join(sources, entry), 'utf8') }, called);
+if (mistake) refuse(mistake);
 const errors = typed && existsSync(join(sources, 'tsconfig.json')) && typed.typeErrors(request);
 if (errors) refuse(errors);
 
 writeFileSync('runtime.js', readFileSync('runtime.js', 'utf8').replace('@VERSION', `@${version}`));
+const componentize = await loadCompiler(request);
 let failed = await compile(plugin);
 // What the top level computes is the same in every job. So a plugin that needs the time or randomness there is loaded in each call.
 if (failed?.isTooEarly) failed = await compile(await bundled(plugin.exports));

@@ -3,6 +3,8 @@
 /** A call stops waiting for its `async` functions once none has begun or ended in so many turns. */
 const QUIET_TURNS = 1000;
 
+/** A package may replace the global `Promise`, but `async` functions still return these. */
+export const NativePromise = Promise;
 const { then } = Promise.prototype;
 const unhandled = new Map();
 let changes = 0;
@@ -10,6 +12,8 @@ let unsettled = 0;
 
 /** Watches a promise, and returns it. `async-functions.js` passes that of each `async` function here. */
 export function watched(promise) {
+  // core-js tests `then` with a class of its own, and replaces `Promise` if that throws.
+  if (!(promise instanceof NativePromise)) return promise;
   let isHandled = false;
   const settled = () => {
     changes += 1;

@@ -4,7 +4,7 @@
 import { write as log } from 'waybill:partner/log@VERSION';
 import { advice, frames, TOO_EARLY } from './exceptions.js';
 import places from './lines.js';
-import { finishPromises, hasUsedPromises } from './promises.js';
+import { finishPromises, hasUsedPromises, NativePromise } from './promises.js';
 
 /** False while the modules' top level runs, which is during the build. There is no host then. */
 let called = false;
@@ -29,7 +29,7 @@ export function exported(value) {
     if (typeof values[1]?.write === 'function') checkWrites(values[1]);
     try {
       const result = value(...values);
-      if (result instanceof Promise || hasUsedPromises()) return finished(result);
+      if (isPromise(result) || hasUsedPromises()) return finished(result);
       if (mistake) throw mistake;
       return result;
     } catch (thrown) {
@@ -38,9 +38,11 @@ export function exported(value) {
   };
 }
 
+const isPromise = (value) => typeof value?.then === 'function';
+
 async function finished(returned) {
   try {
-    const result = returned instanceof Promise ? await returned : returned;
+    const result = isPromise(returned) ? await returned : returned;
     hasReturned = true;
     await finishPromises();
     if (mistake) throw mistake;
@@ -100,7 +102,10 @@ for (const [method, level] of Object.entries(LEVELS)) {
 // The host has no timers. Packages use one without a delay only to continue later, which needs none.
 const { setTimeout: setTimer, clearTimeout: clearTimer } = globalThis;
 // An exception in such a callback then counts as a rejection that nothing handles.
-globalThis.queueMicrotask = (callback) => void Promise.resolve().then(() => callback());
+// A package's own promises run on this function, so it must not use them, or their `then`.
+const { then } = NativePromise.prototype;
+const resolved = Object.defineProperty(NativePromise.resolve(), 'constructor', { value: NativePromise });
+globalThis.queueMicrotask = (callback) => void then.call(resolved, () => callback());
 const waiting = new Set();
 let lastTimer = 0;
 globalThis.setTimeout = (callback, delay, ...values) => {

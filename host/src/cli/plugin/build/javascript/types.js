@@ -14,12 +14,22 @@ export async function writeTypes({ sources, wit, part, version }) {
   const shim = await import(generator.resolve('@bytecodealliance/preview2-shim/filesystem'));
   shim._setPreopens({ [wit]: wit });
   const files = await generateGuestTypes(wit, { worldName: part });
+  // `defaults.js` completes the receipt. Sources for earlier versions keep the types that they were written against.
+  if (part === 'destination' && !/^0\.[1-5]\./.test(version)) {
+    for (const [name, content] of Object.entries(files)) {
+      files[name] = Buffer.from(content).toString().replace('): Receipt;', '): Partial<Receipt> | void;');
+    }
+  }
   files['exports.ts'] =
     `// Written by \`waybill plugin build\`. An error here means that ${part}.ts does not export what the host calls.
 import type * as world from 'waybill:partner/${part}@${version}';
 import * as plugin from '../${part}.js';
 
-plugin satisfies typeof world;
+type MayBeAsync<T> = T extends (...values: infer Values) => infer Result
+  ? T | ((...values: Values) => Result | Promise<Result>)
+  : T;
+
+plugin satisfies { [Name in keyof typeof world]?: MayBeAsync<(typeof world)[Name]> };
 `;
   rmSync(join(sources, FOLDER), { recursive: true, force: true });
   for (const [name, content] of Object.entries(files)) {

@@ -8,6 +8,8 @@ from collections.abc import Callable
 from types import FrameType, ModuleType
 from typing import Any
 
+from waybill_defaults import plugin_of
+
 # The most bytes that every host takes in one write.
 CHUNK_BYTES = 1 << 20
 # The built-in functions whose results must not be the same in every job.
@@ -31,7 +33,7 @@ def load(module: str, sources: str) -> type:
     top_level = TopLevel(sources)
     sys.setprofile(top_level.observe)
     try:
-        plugin = __import__(module).WitWorld()
+        plugin = plugin_of(__import__(module))
     finally:
         sys.setprofile(None)
     if top_level.must_run_in_each_call:
@@ -44,7 +46,7 @@ def load(module: str, sources: str) -> type:
         def call(_self: object, *arguments: Any) -> Any:
             for generator in top_level.unseeded:
                 generator.seed()
-            current = __import__(module).WitWorld() if top_level.must_run_in_each_call else plugin
+            current = plugin_of(__import__(module)) if top_level.must_run_in_each_call else plugin
             result = getattr(current, name)(*arguments)
             if mistakes:
                 raise mistakes[0]
@@ -102,6 +104,8 @@ class StandIns:
         importer = sys._getframe(1)
         while importer.f_back and "importlib" in importer.f_code.co_filename:
             importer = importer.f_back
+        if importer.f_globals.get("__name__") == "http.client":
+            supply_https(importer.f_globals)
         # Code that imports a module within `try` has its own way to do without.
         guarded = getattr(dis.Bytecode(importer.f_code), "exception_entries", ())
         if any(entry.start <= importer.f_lasti < entry.end for entry in guarded):
@@ -114,6 +118,17 @@ class StandIns:
 
     def exec_module(self, module: ModuleType) -> None:
         """A stand-in has no code."""
+
+
+def supply_https(client: dict[str, Any]) -> None:
+    """Without `ssl`, `http.client` and `urllib.request` would leave out their classes for HTTPS, which packages import."""
+
+    def connect(_self: object, *_arguments: object, **_named: object) -> None:
+        raise OSError("HTTPS cannot be used in a plugin, which has neither ssl nor a network")
+
+    client["HTTPSConnection"] = type("HTTPSConnection", (client["HTTPConnection"],), {"__init__": connect})
+    # `urlopen` calls this even for a file.
+    client["_create_https_context"] = lambda _version: None
 
 
 class StandIn(ModuleType):

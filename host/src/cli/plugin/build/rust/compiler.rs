@@ -53,6 +53,10 @@ impl Compiler {
         }
     }
 
+    pub const fn rustc(self) -> &'static str {
+        if matches!(self, Self::Debian) { DEBIAN_RUSTC } else { "rustc" }
+    }
+
     /// A command of cargo for the crate in `sources` and this target.
     pub fn cargo(self, sources: &Path, command: &str) -> Command {
         let mut cargo = Command::new(if matches!(self, Self::Debian) { DEBIAN_CARGO } else { "cargo" });

@@ -1,19 +1,8 @@
 // Creates an upload at the partner's API, sends the file, and commits it. The routes are in partner.toml.
 
-export function declare() {
-  return [];
-}
-
-/** Called when the bundle is loaded. Throw `{ tag: 'invalid', val: 'why' }` to refuse the settings. */
-export function check(_job) {}
-
 /** Every attempt must get the same name, so it is made of what never changes. */
 export function finalName(job) {
   return `contacts-${job.deliveryKey}.csv`;
-}
-
-export function baseline(_job, name, look) {
-  return { name, found: look.stat(name), extra: [] };
 }
 
 export function deliver(_job, file, _before, _auxiliary, _look, send) {
@@ -28,11 +17,6 @@ export function deliver(_job, file, _before, _auxiliary, _look, send) {
   accepted(send.stage('upload', { arguments: upload, contentType: 'text/csv', body: [{ tag: 'file' }] }));
   // Only this request makes the partner act. The host decides what its reply proves.
   accepted(send.commit({ arguments: upload, body: [] }));
-  return { auxiliary: [], extra: [] };
-}
-
-export function observe(job, file, _before, _auxiliary, look) {
-  return { listing: baseline(job, file.name, look), extra: [] };
 }
 
 function accepted(reply) {

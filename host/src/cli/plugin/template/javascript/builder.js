@@ -6,9 +6,6 @@ export function declare() {
   return [{ name: 'sender', kind: { tag: 'text' }, required: true }];
 }
 
-/** Called when the bundle is loaded. Throw `{ tag: 'invalid', val: 'why' }` to refuse the settings. */
-export function check(_job) {}
-
 export function build(job, output) {
   const encoder = new TextEncoder();
   const plain = (field) => String(field).replaceAll(/[|\r\n]/g, ' ');

@@ -3,29 +3,19 @@
 import json
 
 from componentize_py_types import Err
-from wit_world.imports.evidence import Listing, Observation, Receipt
+from wit_world.imports.evidence import Listing
 from wit_world.imports.remote import ApiReply, ApiRequest, BodyPiece_File, BodyPiece_Literal, Reader, Writer
-from wit_world.imports.settings import Declaration
 from wit_world.imports.types import Failure_Other, FileFacts, Job, Setting
 
 
 class WitWorld:
-    def declare(self) -> list[Declaration]:
-        return []
-
-    def check(self, job: Job) -> None:
-        """Called when the bundle is loaded. Raise `Err` to refuse the settings."""
-
     def final_name(self, job: Job) -> str:
         """Every attempt must get the same name, so it is made of what never changes."""
         return f"contacts-{job.delivery_key}.csv"
 
-    def baseline(self, job: Job, name: str, look: Reader) -> Listing:
-        return Listing(name, look.stat(name), None, [])
-
     def deliver(
         self, job: Job, file: FileFacts, before: Listing, auxiliary: list[str], look: Reader, send: Writer
-    ) -> Receipt:
+    ) -> None:
         announced = json.dumps({"feed": "contacts", "bytes": file.bytes}, separators=(",", ":")).encode()
         created = accepted(send.stage("create", ApiRequest([], "application/json", [BodyPiece_Literal(announced)])))
         location = next((header.value for header in created.headers if header.name == "location"), None)
@@ -36,12 +26,6 @@ class WitWorld:
         accepted(send.stage("upload", ApiRequest(upload, "text/csv", [BodyPiece_File()])))
         # Only this request makes the partner act. The host decides what its reply proves.
         accepted(send.commit(ApiRequest(upload, None, [])))
-        return Receipt(None, None, [], [])
-
-    def observe(
-        self, job: Job, file: FileFacts, before: Listing | None, auxiliary: list[str], look: Reader
-    ) -> Observation:
-        return Observation(self.baseline(job, file.name, look), None, None, [])
 
 
 def accepted(reply: ApiReply) -> ApiReply:

@@ -15,9 +15,6 @@ class WitWorld:
     def declare(self) -> list[Declaration]:
         return [Declaration("sender", Kind_Text(), required=True)]
 
-    def check(self, job: Job) -> None:
-        """Called when the bundle is loaded. Raise `Err` to refuse the settings."""
-
     def build(self, job: Job, output: File) -> Built:
         def line(*fields: object) -> None:
             output.write(("|".join(re.sub("[|\r\n]", " ", str(field)) for field in fields) + "\n").encode())
@@ -25,7 +22,7 @@ class WitWorld:
         settings = {setting.name: setting.value for setting in job.settings}
         line("HEADER", settings["sender"], job.delivery_key)
         rows, count = source.open("contacts", job.scope), 0
-        columns, wanted = [column.name for column in rows.columns()], ["number", "name", "city", "newsletter"]
+        columns, wanted = ([column.name for column in rows.columns()], ["number", "name", "city", "newsletter"])
         if missing := [name for name in wanted if name not in columns]:
             raise Err(Failure_Invalid(f"the query has no column {missing[0]}"))
         places = [columns.index(name) for name in wanted]

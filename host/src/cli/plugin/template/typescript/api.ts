@@ -3,20 +3,9 @@
 import type * as host from 'waybill:partner/destination@0.6.0';
 import type { ApiReply } from 'waybill:partner/remote@0.6.0';
 
-export const declare: typeof host.declare = () => {
-  return [];
-};
-
-/** Called when the bundle is loaded. Throw `{ tag: 'invalid', val: 'why' }` to refuse the settings. */
-export const check: typeof host.check = (_job) => {};
-
 /** Every attempt must get the same name, so it is made of what never changes. */
 export const finalName: typeof host.finalName = (job) => {
   return `contacts-${job.deliveryKey}.csv`;
-};
-
-export const baseline: typeof host.baseline = (_job, name, look) => {
-  return { name, found: look.stat(name), extra: [] };
 };
 
 export const deliver: typeof host.deliver = (_job, file, _before, _auxiliary, _look, send) => {
@@ -31,11 +20,6 @@ export const deliver: typeof host.deliver = (_job, file, _before, _auxiliary, _l
   accepted(send.stage('upload', { arguments: upload, contentType: 'text/csv', body: [{ tag: 'file' }] }));
   // Only this request makes the partner act. The host decides what its reply proves.
   accepted(send.commit({ arguments: upload, body: [] }));
-  return { auxiliary: [], extra: [] };
-};
-
-export const observe: typeof host.observe = (job, file, _before, _auxiliary, look) => {
-  return { listing: baseline(job, file.name, look), extra: [] };
 };
 
 function accepted(reply: ApiReply) {

@@ -7,9 +7,6 @@ export function declare(): Declaration[] {
   return [{ name: 'sender', kind: { tag: 'text' }, required: true }];
 }
 
-/** Called when the bundle is loaded. Throw `{ tag: 'invalid', val: 'why' }` to refuse the settings. */
-export function check(_job: Job) {}
-
 export function build(job: Job, output: File): Built {
   const encoder = new TextEncoder();
   const plain = (field: unknown) => String(field).replaceAll(/[|\r\n]/g, ' ');

@@ -1,13 +1,13 @@
-//! Makes text of the bytes that a reader points to.
+//! Makes text of the bytes that a reader points to. The host compiles this file too, for readers of earlier versions.
 
 use std::borrow::Cow;
 
-use crate::sandbox::bindings::findings::{Escaping, Notation};
+use super::{Escaping, Notation};
 
 /// The characters of Windows-1252 from 0x80 to 0x9f. All its others are those of Unicode with the same number.
 const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
 
-/// Decodes and unescapes a word. Tabs and line breaks become blanks, and other control characters are removed.
+/// Decodes and unescapes a word.
 pub(super) fn text(bytes: &[u8], notation: Option<Notation>, escaping: Escaping) -> String {
     let decoded =
         std::str::from_utf8(bytes).map_or_else(|_| bytes.iter().map(|byte| legacy(*byte)).collect(), Cow::Borrowed);
@@ -16,15 +16,24 @@ pub(super) fn text(bytes: &[u8], notation: Option<Notation>, escaping: Escaping)
         Some(Notation::Wrapped) => Cow::Owned(decoded.replace(['\r', '\n'], "")),
         Some(Notation::Json) | None => decoded,
     };
-    let mut plain = match escaping {
-        Escaping::Xml if decoded.contains('&') => Cow::Owned(without_entities(&decoded)),
-        Escaping::DoubledQuotes if decoded.contains('"') => Cow::Owned(decoded.replace("\"\"", "\"")),
-        Escaping::Plain | Escaping::Xml | Escaping::DoubledQuotes => decoded,
-    };
-    if plain.contains(char::is_control) {
-        plain = Cow::Owned(plain.replace("\r\n", " ").replace(['\t', '\n', '\r'], " ").replace(char::is_control, ""));
+    cleaned(match escaping {
+        Escaping::Xml if decoded.contains('&') => without_entities(&decoded),
+        Escaping::DoubledQuotes if decoded.contains('"') => decoded.replace("\"\"", "\""),
+        Escaping::Plain | Escaping::Xml | Escaping::DoubledQuotes => decoded.into_owned(),
+    })
+}
+
+/// Tabs and line breaks become blanks. Other control characters are removed, and so are the blanks around the word.
+pub(crate) fn cleaned(mut word: String) -> String {
+    if word.contains(char::is_control) {
+        word = word.replace("\r\n", " ").replace(['\t', '\n', '\r'], " ").replace(char::is_control, "");
     }
-    plain.trim().to_owned()
+    if word.trim().len() == word.len() { word } else { word.trim().to_owned() }
+}
+
+/// Some programs write every number as a float.
+pub(crate) fn whole_number(word: &str) -> Option<u32> {
+    word.strip_suffix(".0").unwrap_or(word).parse().ok()
 }
 
 fn legacy(byte: u8) -> char {

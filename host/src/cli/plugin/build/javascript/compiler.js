@@ -1,0 +1,62 @@
+// Loads ComponentizeJS so that it takes a fraction of its usual time. What it builds stays the same.
+
+import { createHash, randomUUID } from 'node:crypto';
+import { readdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { deserialize, serialize } from 'node:v8';
+
+/** Only the pages that a tool writes to take real memory. */
+const HEAP_BYTES = 512 << 20;
+
+export async function loadCompiler({ compiler, tools, wit, part }) {
+  const load = (file) => import(pathToFileURL(join(compiler, file)));
+  // Both shortcuts rely on the insides of the version that we have tested.
+  if (compiler.startsWith(tools)) {
+    reserveHeaps();
+    keepBindings((await load('lib/spidermonkey-embedding-splicer.js')).splicer, { tools, wit, part });
+  }
+  return (await load('src/componentize.js')).componentize;
+}
+
+/**
+ * The compiler's tools are WebAssembly, and grow their memory in thousands of small steps, which keeps the garbage collector
+ * of Node.js busy. So each allocates one large block first, and gives it back to its own heap.
+ */
+function reserveHeaps() {
+  const { instantiate } = WebAssembly;
+  WebAssembly.instantiate = async (...values) => {
+    const instance = await instantiate(...values);
+    const { memory, cabi_realloc: reallocate, check_init: isThePlugin } = instance.exports ?? {};
+    if (memory && reallocate && !isThePlugin) reallocate(reallocate(0, 0, 1, HEAP_BYTES), HEAP_BYTES, 1, 1);
+    return instance;
+  };
+}
+
+/** The engine with the bindings of a world is the same for all plugins, so it is kept among the tools. */
+function keepBindings(splicer, { tools, wit, part }) {
+  const { spliceBindings } = splicer;
+  splicer.spliceBindings = (engine, features, ...others) => {
+    const paths = readdirSync(wit, { recursive: true }).map((name) => join(wit, name));
+    const files = paths.filter((path) => statSync(path, { throwIfNoEntry: false })?.isFile()).sort();
+    const inputs = JSON.stringify([features, files.map((path) => readFileSync(path, 'latin1'))]);
+    const kept = join(tools, `${part}-${createHash('sha256').update(inputs).digest('hex')}.bindings`);
+    try {
+      return deserialize(readFileSync(kept));
+    } catch {
+      const spliced = spliceBindings(engine, features, ...others);
+      keep(kept, serialize(spliced));
+      return spliced;
+    }
+  };
+}
+
+function keep(path, bytes) {
+  const unfinished = `${path}.${randomUUID()}`;
+  try {
+    writeFileSync(unfinished, bytes, { flush: true });
+    renameSync(unfinished, path);
+  } catch {
+    // The tools may be read-only, which only makes the next build slower.
+  }
+}

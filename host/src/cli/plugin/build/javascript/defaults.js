@@ -1,0 +1,42 @@
+// The optional functions that a plugin may leave out. Both the build and the running plugin use this module.
+
+const listing = (name, look) => ({ name, found: look.stat(name), extra: [] });
+
+export const DEFAULTS = {
+  declare: () => [],
+  check: () => {},
+  baseline: (_job, name, look) => listing(name, look),
+  observe: (_job, file, ...others) => ({ listing: listing(file.name, others.at(-1)), extra: [] }),
+  sign: () => [],
+};
+
+/** Returns the plugin's function with this name, or its default. `deliver` may return nothing, or a part of a receipt. */
+export function functionOf(plugin, name) {
+  if (name !== 'deliver') return name in plugin ? plugin[name] : DEFAULTS[name];
+  const receipt = (reported) => ({ auxiliary: [], extra: [], ...reported });
+  return (...values) => {
+    const result = plugin.deliver(...values);
+    return result?.then ? result.then(receipt) : receipt(result);
+  };
+}
+
+/** The names of the functions that the host calls in a plugin of this part. `wit` is the text of the interface. */
+export function calledIn(wit, part) {
+  const world = wit.match(new RegExp(`^world ${part} \\{.*?^\\}`, 'ms'))?.[0] ?? '';
+  const names = [...world.matchAll(/^\s*export ([a-z-]+):/gm)];
+  return names.map(([, name]) => name.replace(/-(.)/g, (_dash, letter) => letter.toUpperCase()));
+}
+
+/** A default must not take the place of a function that the author has misspelt, or has forgotten to export. */
+export function mistakeIn({ entry, source, exports }, called) {
+  const missing = called.filter((name) => !exports.includes(name));
+  for (const name of missing) {
+    if (!(name in DEFAULTS)) return `${entry} must export a function \`${name}\`.`;
+    if (new RegExp(`^(async function|function|const|let|var) ${name}\\b`, 'm').test(source)) {
+      return `${entry} does not export \`${name}\`, so the host would never call it. Export it, or rename it if it is a helper.`;
+    }
+  }
+  const unknown = exports.find((name) => !called.includes(name));
+  if (!unknown || missing.length === 0) return undefined;
+  return `${entry} exports \`${unknown}\`, which the host would never call. Did you mean one of these: ${missing.join(', ')}? If it is a helper, remove \`export\` or move it to another module.`;
+}

@@ -1,0 +1,60 @@
+"""Adds the optional functions that a plugin has left out, and lets `deliver` return nothing."""
+
+import importlib
+from collections.abc import Callable
+from types import FunctionType, MethodType, ModuleType, SimpleNamespace
+from typing import Any
+
+
+def evidence() -> Any:
+    """Only the bindings of a destination plugin have this module."""
+    return importlib.import_module("wit_world.imports.evidence")
+
+
+def baseline(_job: object, name: str, look: Any) -> Any:
+    return evidence().Listing(name, look.stat(name), None, [])
+
+
+def observe(job: object, file: Any, *others: Any) -> Any:
+    return evidence().Observation(baseline(job, file.name, others[-1]), None, None, [])
+
+
+DEFAULTS: dict[str, Callable[..., Any]] = {
+    "declare": list,
+    "check": lambda _job: None,
+    "baseline": baseline,
+    "observe": observe,
+    "sign": lambda _settings, _request: [],
+}
+
+
+def plugin_of(module: ModuleType) -> Any:
+    """Returns an instance of the module's class, with every function of the bundle's version of the interface."""
+    own = module.WitWorld
+    wanted = sorted(importlib.import_module("wit_world").WitWorld.__abstractmethods__)
+    # A class that inherits from the bindings has an abstract method for each function that it leaves out.
+    abstract = getattr(own, "__abstractmethods__", set()) & DEFAULTS.keys()
+    plugin = (type("WitWorld", (own,), dict.fromkeys(abstract)) if abstract else own)()
+    functions = {name: function for name in wanted if (function := getattr(plugin, name, None))}
+    if missing := [name for name in wanted if name not in functions]:
+        refuse_mistakes(module, wanted, missing)
+    if deliver := functions.get("deliver"):
+        functions["deliver"] = lambda *arguments: deliver(*arguments) or evidence().Receipt(None, None, [], [])
+    return SimpleNamespace(**functions, **{name: DEFAULTS[name] for name in missing})
+
+
+def refuse_mistakes(module: ModuleType, wanted: list[str], missing: list[str]) -> None:
+    """A default must not take the place of a function that the author has misspelt or misplaced."""
+    for name in missing:
+        code = getattr(vars(module).get(name), "__code__", None)
+        if code and code.co_varnames[:1] == ("self",):
+            raise TypeError(f"`{name}` is outside the class WitWorld, so the host would never call it. Indent it.")
+        if name not in DEFAULTS:
+            raise TypeError(f"The class WitWorld needs a method `{name}`.")
+    for name in dir(module.WitWorld):
+        is_method = isinstance(getattr(module.WitWorld, name, None), FunctionType | MethodType)
+        if is_method and name not in wanted and not name.startswith("_"):
+            raise TypeError(
+                f"The host would never call `WitWorld.{name}`. Did you mean one of these: {', '.join(missing)}? "
+                f"If it is a helper, rename it to `_{name}`."
+            )

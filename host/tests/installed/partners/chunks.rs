@@ -1,0 +1,140 @@
+//! Uploads in chunks, by settings and by a plugin that misbehaves. The API's log is the judge.
+
+use waybill_tests::bundle_directory::fault;
+use waybill_tests::https_api::{Fault, TUS_ROUTES};
+use waybill_tests::installation::CSV;
+use waybill_tests::sftp_server::When;
+use waybill_tests::sftp_server::http::Reply;
+use waybill_tests::{HttpsApi, SftpPartner, repository};
+
+/// As Google's resumable uploads: the chunks and the commit go to an address from the first reply.
+const RESUMABLE: &str = "
+    [api.stage.create]
+    request = 'POST /uploads'
+    body = ''
+    keep.url = 'header:Location'
+    [api.stage.chunk]
+    request = 'PUT {url}'
+    chunk_bytes = 16
+    headers.Content-Range = 'bytes {chunk_offset}-{chunk_last}/{bytes}'
+    delivered = [308]
+    field = 'header:Range'
+    delivered_values = ['bytes=0-{chunk_last}']
+    [api.commit]
+    request = 'PUT {url}'
+    headers.Content-Range = 'bytes {chunk_offset}-{chunk_last}/{bytes}'
+    delivered = [200]";
+
+/// All chunks are staged, and the commit carries none.
+const BLOCKS: &str = "
+    [api.stage.chunk]
+    request = 'PUT /{name}?block={chunk_id}'
+    chunk_bytes = 16
+    delivered = [201]
+    [api.commit]
+    request = 'PUT /{name}?done'
+    body = ''
+    delivered = [201]";
+
+fn add(acme: &SftpPartner, api: &HttpsApi, name: &str, routes: &str) -> anyhow::Result<()> {
+    acme.add(name, &format!("{} --token-file api.secret", api.address()), &[]);
+    HttpsApi::set_routes(acme, name, &routes.replace("chunk_bytes = 4", "chunk_bytes = 10"))
+}
+
+/// The offset of each chunk that was sent to this upload.
+fn offsets(api: &HttpsApi, upload: usize) -> String {
+    let sent = api.log().into_iter().filter(|logged| logged.request.target == format!("/files/{upload}"));
+    sent.filter_map(|logged| logged.request.header("Upload-Offset").map(str::to_owned)).collect::<Vec<_>>().join(" ")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn only_a_complete_upload_counts_and_no_plugin_commits_early_or_twice() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[]).await?;
+    let api = HttpsApi::start(&acme).await?;
+    add(&acme, &api, "tus", TUS_ROUTES)?;
+    add(&acme, &api, "hostile", TUS_ROUTES)?;
+    // Each step with whether the host allows it.
+    let script = [
+        ("stage:create literal", false),
+        ("stage:create file", false),
+        ("stage:create bytes=10", false),
+        ("stage:create", true),
+        ("stage:create", false),
+        ("commit:file", false),
+        ("stage:chunk file literal", false),
+        ("stage:chunk file id=7", false),
+        ("stage:chunk file", true),
+        ("stage:chunk file chunk_offset=0", false),
+        ("stage:chunk file", true),
+        ("stage:chunk file", false),
+        ("commit:", false),
+        ("commit:file id=7", false),
+        ("commit:file", true),
+        ("commit:file", false),
+    ];
+    let (manifest, steps) = ("partners/hostile/partner.toml", script.map(|(step, _)| step).join(","));
+    acme.edit(manifest, "builtin = \"https\"", "file = 'own.wasm'");
+    acme.edit(
+        manifest,
+        "[options]",
+        &format!("[names]\nfinal = 'contacts-{{key}}.csv'\n[options]\nbehaviour = 'script'\nscript = '{steps}'"),
+    );
+    std::fs::copy(
+        repository().join("target/plugins/misbehaving-destination.wasm"),
+        acme.path("partners/hostile/own.wasm"),
+    )?;
+    let _host = acme.serve(&["tus", "hostile"]).await?;
+
+    acme.becomes(&acme.create_at("hostile", "scripted"), "Completed").await?;
+    let writes = api.log().iter().filter(|logged| logged.request.method != "HEAD").count();
+    assert_eq!(
+        (writes, offsets(&api, 0).as_str()),
+        (script.iter().filter(|(_, is_allowed)| *is_allowed).count(), "0 10 20")
+    );
+    assert_eq!(api.imports("scripted"), [CSV]);
+
+    let stored = |bytes: usize| {
+        Fault::Reply(Reply { headers: vec![("Upload-Offset".to_owned(), bytes.to_string())], ..Reply::new(204, "") })
+    };
+    let cases = [
+        ("short", When::Before, stored(15), "0 10", "Failed/NotDelivered", "only a part of it"),
+        ("short-end", When::Before, stored(22), "0 10 20", "OutcomeUnknown", "Upload-Offset"),
+        ("lost", When::After, Fault::Cut, "0 10 20", "Completed", "id 3"),
+        ("invalid", When::After, Fault::Reply(Reply::new(422, "")), "0 10 20", "OutcomeUnknown", "was refused"),
+        ("early", When::Before, stored(CSV.len()), "0", "OutcomeUnknown", "acted on a part of the file"),
+    ];
+    for (upload, (key, when, fault, sent, state, words)) in (1..).zip(cases) {
+        let mut fault = Some(fault);
+        api.hook(move |now, request| {
+            fault.take_if(|_| now == when && request.header("Upload-Offset") == sent.rsplit(' ').next())
+        });
+        let job = acme.create_at("tus", key);
+        acme.becomes(&job, state).await?;
+        acme.explain(&job).says(0, &[words]);
+        assert_eq!((offsets(&api, upload).as_str(), api.imports(key).len()), (sent, usize::from(when == When::After)));
+        if state == "OutcomeUnknown" {
+            acme.run(&format!("waybill job look {key}"));
+            acme.becomes(&job, state).await?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn each_kind_of_upload_is_rehearsed_in_three_chunks() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[]).await?;
+    let api = HttpsApi::start(&acme).await?;
+    for (name, routes, last) in
+        [("resumable", RESUMABLE, "### commit\nPUT /presigned/url"), ("blocks", BLOCKS, "?block=00000003")]
+    {
+        add(&acme, &api, name, routes)?;
+        let report = acme.ok(&format!("waybill plugin test partners/{name} --bless --json")).json();
+        assert_eq!(fault(&report, "plain")["concluded"], "Completed(acknowledged_attempt)");
+        acme.run(&format!("cat partners/{name}/tests/golden/*.requests")).says(0, &["{chunk-3}", last]);
+        if routes == RESUMABLE {
+            assert_eq!(fault(&report, "short-chunk")["concluded"], "NotDelivered(never_sent)");
+            assert_eq!(fault(&report, "short-commit")["concluded"], "Unknown(not_visible)");
+        }
+    }
+    Ok(())
+}
