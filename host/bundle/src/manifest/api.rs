@@ -127,7 +127,9 @@ mod tests {
         let blocks = MANIFEST
             .replace("'POST /u'", "'PUT /b/{chunk_id}'\nchunk_bytes = 9\ndelivered = [201]")
             .replace("{id}", "{key}");
-        let with_body = |body: &str| Manifest::parse(&blocks.replace("[422]", &format!("[422]\nbody = '{body}'")));
+        let with_body = |body: &str| {
+            Manifest::parse(&blocks.replace("[422]", &format!("[422]\ncontent_type = 'text/plain'\nbody = '{body}'")))
+        };
         with_body("size={bytes}").unwrap();
         for body in ["<Latest>00000001</Latest>", "[1, 2]"] {
             assert!(with_body(body).unwrap_err().what.contains("a fixed list of chunks"));

@@ -33,7 +33,7 @@ def plugin_of(module: ModuleType) -> Any:
     own = module.WitWorld
     wanted = sorted(importlib.import_module("wit_world").WitWorld.__abstractmethods__)
     # A class that inherits from the bindings has an abstract method for each function that it leaves out.
-    abstract = getattr(own, "__abstractmethods__", set()) & DEFAULTS.keys()
+    abstract: set[str] = getattr(own, "__abstractmethods__", set()) & DEFAULTS.keys()
     plugin = (type("WitWorld", (own,), dict.fromkeys(abstract)) if abstract else own)()
     functions = {name: function for name in wanted if (function := getattr(plugin, name, None))}
     if missing := [name for name in wanted if name not in functions]:
